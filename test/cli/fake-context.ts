@@ -1,7 +1,7 @@
 /** Runs commands in this process, in a context that has in-memory streams and receives no signals. */
 
 import type { Context } from '../../src/cli/command.ts';
-import { readAll } from '../../src/cli/context.ts';
+import { readAll } from '../../src/cli/io/input-file.ts';
 import { CliOutput } from '../../src/cli/io/output.ts';
 import type { Sink } from '../../src/cli/io/output.ts';
 import { run } from '../../src/cli/main.ts';

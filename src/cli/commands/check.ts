@@ -75,7 +75,7 @@ async function runCheck(path: string, flags: CheckFlags, context: Context): Prom
   });
   progress.clear();
   if (flags.json) context.out.json(convertResultToJson(result, history));
-  else for (const line of formatResult(result, history)) context.out.line(line);
+  else for (const line of formatResult(result, history)) context.out.dataLine(line);
   return EXIT_CODES[result.kind];
 }
 

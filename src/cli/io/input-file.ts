@@ -4,12 +4,25 @@
 
 import { createReadStream, existsSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { getErrorMessage } from '../../lib/errors.ts';
+import { concatBytes } from '../../lib/bytes.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import type { Context } from '../command.ts';
-import { readAll } from '../context.ts';
 import { CommandError, UsageError } from '../failure.ts';
 
 const STREAM_BYTES_MAX = 1_073_741_824;
+
+/** Reads a stream to its end. Rejects with `too_large` as soon as it exceeds `bytesMax`. */
+export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number): Promise<Uint8Array> {
+  const parts: Uint8Array[] = [];
+  let totalBytes = 0;
+  for await (const chunk of stream) {
+    const part = chunk instanceof Uint8Array ? chunk : Buffer.from(String(chunk));
+    totalBytes += part.length;
+    if (totalBytes > bytesMax) throw new OxideError('too_large', `The input is longer than ${bytesMax} bytes`);
+    parts.push(part);
+  }
+  return concatBytes(parts);
+}
 
 /** Buffers standard input (`-`) or a pipe. Returns undefined for a regular file, which can be read again. */
 export async function readIfStream(path: string, action: string, context: Context): Promise<Uint8Array | undefined> {

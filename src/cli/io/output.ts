@@ -51,25 +51,22 @@ export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
   for (let offset = 0; offset < bytes.length;) offset += writeSync(descriptor, bytes, offset);
 }
 
-/** Matches the start of an `oxide-kv` command line that a message suggests to the user. */
-const COMMAND_PATTERN = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
-
 /** Writes to one stream. After a broken pipe it drops all output, and {@link CliOutput.closed} resolves. */
 export class CliOutput {
   readonly isTty: boolean;
   /** Resolves when the reader has closed the pipe. It never rejects. */
   readonly closed: Promise<void>;
   readonly #sink: Sink;
-  readonly #isStartedByNpm: boolean;
+  readonly #adjustCommands: (message: string) => string;
   #isClosed = false;
   #failure: Error | undefined;
   #resolveClosed: () => void = () => {};
   #wakeWriter: () => void = () => {};
 
-  /** @param isStartedByNpm whether npm has started the program, in which case the commands in messages need `npx` */
-  constructor(sink: Sink, isStartedByNpm = false) {
+  /** @param adjustCommands rewrites the commands that a message suggests, to suit how the program was started */
+  constructor(sink: Sink, adjustCommands = (message: string): string => message) {
     this.#sink = sink;
-    this.#isStartedByNpm = isStartedByNpm;
+    this.#adjustCommands = adjustCommands;
     this.isTty = sink.isTTY === true;
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -124,10 +121,14 @@ export class CliOutput {
     });
   }
 
-  /** Writes one line of text, with the characters that are unsafe for a terminal replaced. */
+  /** Writes one line of a message, with the characters that are unsafe for a terminal replaced. */
   line(text: string): void {
-    const adjustedText = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
-    this.write(`${sanitize(adjustedText)}\n`);
+    this.dataLine(this.#adjustCommands(text));
+  }
+
+  /** Like {@link line}, for a line that shows the content of a user's file or store, and suggests no command. */
+  dataLine(text: string): void {
+    this.write(`${sanitize(text)}\n`);
   }
 
   json(value: unknown): void {

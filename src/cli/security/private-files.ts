@@ -3,6 +3,7 @@
 import { statSync } from 'node:fs';
 import type { CommandUnknownOpts } from '@commander-js/extra-typings';
 import type { Context } from '../command.ts';
+import { quotePathForShell } from '../io/shell.ts';
 import { CLIENT_KEY_OPTION, SECRET_OPTION, SERVER_KEY_OPTION } from '../options/security-options.ts';
 
 /** The read and write permission bits for the group and for other users. */
@@ -24,7 +25,8 @@ export function warnAboutExposedSecrets(command: CommandUnknownOpts, { env, err 
     if (!command.options.includes(option)) continue;
     const path = command.getOptionValue(option.attributeName()) ?? defaultPath;
     if (typeof path === 'string' && isAccessibleToOthers(path)) {
-      err.line(`Warning: other users can read or change the ${label} in "${path}". Run: chmod 600 ${path}`);
+      const remedy = `chmod 600 ${quotePathForShell(path)}`;
+      err.line(`Warning: other users can read or change the ${label} in "${path}". Run: ${remedy}`);
     }
   }
 }

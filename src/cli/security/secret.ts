@@ -3,9 +3,9 @@
 import { createReadStream } from 'node:fs';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { SECRET_BYTES_MIN } from '../../net/tls/secret.ts';
-import { readAll } from '../context.ts';
 import { UsageError } from '../failure.ts';
-import { isEvidentPath } from '../io/input-file.ts';
+import { isEvidentPath, readAll } from '../io/input-file.ts';
+import { quotePathForShell } from '../io/shell.ts';
 
 /** A longer file cannot be a secret, so the user must have given the wrong path. */
 const SECRET_BYTES_MAX = 65_536;
@@ -14,7 +14,7 @@ const SECRET_BYTES_MAX = 65_536;
 export async function readSecret(path: string | undefined): Promise<Uint8Array | undefined> {
   if (path === undefined) return undefined;
   const canQuotePath = isEvidentPath(path);
-  const hint = `Make one with: (umask 077; head -c ${SECRET_BYTES_MIN} /dev/urandom > ${canQuotePath ? path : 'FILE'}), and copy it to all nodes`;
+  const hint = `Make one with: (umask 077; head -c ${SECRET_BYTES_MIN} /dev/urandom > ${canQuotePath ? quotePathForShell(path) : 'FILE'}), and copy it to all nodes`;
   const secret = await readAll(createReadStream(path), SECRET_BYTES_MAX).catch((error: unknown) => {
     const reason = canQuotePath ? getErrorMessage(error) : 'no such file. --secret takes a path, not the secret itself';
     throw new UsageError(`Cannot read the secret: ${reason}`, hint);

@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { addNpxPrefix } from '../../../src/cli/io/npx-prefix.ts';
 import { CliOutput } from '../../../src/cli/io/output.ts';
 import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
 import { run } from '../../../src/cli/main.ts';
@@ -32,7 +33,11 @@ function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise
   const controller = new AbortController();
   const stopped = new Promise<void>((resolve) => controller.signal.addEventListener('abort', () => resolve()));
   const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
-  const exitCode = run(['lab', ...args], { ...context, out: new CliOutput(context.outSink, true), watchSignals });
+  const exitCode = run(['lab', ...args], {
+    ...context,
+    out: new CliOutput(context.outSink, (text) => addNpxPrefix(text, args)),
+    watchSignals,
+  });
   const interrupt = (): Promise<number> => {
     controller.abort();
     return exitCode;
@@ -45,6 +50,11 @@ test.each([[[]], [['run']]])('lab %j rejects a directory, and suggests the file 
   const path = createStudentFile(SKELETON);
   const { code, err } = await runInProcess(['lab', ...action, dirname(path)]);
   expect({ code, err }).toEqual({ code: 64, err: expect.stringContaining(path) });
+});
+
+test('init quotes the path in the command that it suggests', async () => {
+  const path = join(temporaryDirectory(), 'my raft.ts');
+  expect((await runInProcess(['lab', 'init', path])).out).toContain(`run: oxide-kv lab '${path}'\n`);
 });
 
 test('init writes the starter file, and never overwrites an existing file', async () => {

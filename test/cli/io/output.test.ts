@@ -6,6 +6,7 @@
 import { closeSync, openSync } from 'node:fs';
 import { Writable } from 'node:stream';
 import { describe, expect, test } from 'vitest';
+import { addNpxPrefix } from '../../../src/cli/io/npx-prefix.ts';
 import { CliOutput, FileSink, formatSafeJson } from '../../../src/cli/io/output.ts';
 import { run } from '../../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../../src/lib/nearest.ts';
@@ -50,13 +51,28 @@ describe('CliOutput', () => {
     expect(sink.text).toBe('a␛[2Jb␊c⟨U+202E⟩\n');
   });
 
-  test('line() prefixes suggested commands with npx if the program was started through npm', () => {
+  test('line() prefixes suggested commands with npx, and dataLine() does not', () => {
     const sink = new MemorySink();
-    const out = new CliOutput(sink, true);
+    const out = new CliOutput(sink, (text) => addNpxPrefix(text, ['serve']));
     out.line('oxide-kv: No data in /srv/oxide-kv here. Start it: oxide-kv serve, or `npx oxide-kv demo`');
-    expect(sink.text).toBe(
-      'oxide-kv: No data in /srv/oxide-kv here. Start it: npx oxide-kv serve, or `npx oxide-kv demo`\n',
-    );
+    out.dataLine('set "k" to "oxide-kv demo"');
+    expect(sink.text.split('\n')).toEqual([
+      'oxide-kv: No data in /srv/oxide-kv here. Start it: npx oxide-kv serve, or `npx oxide-kv demo`',
+      'set "k" to "oxide-kv demo"',
+      '',
+    ]);
+  });
+
+  test.for([
+    ['my oxide-kv data', "Start it: %oxide-kv serve --data '/srv/my oxide-kv data'"],
+    ['.', 'Restored to /srv/my oxide-kv demo; see "%oxide-kv status"'],
+    ['oxide-kv lab.ts', `"oxide-kv lab.ts" exists. Check it with "%oxide-kv lab 'oxide-kv lab.ts'"`],
+    ['--data=./oxide-kv demo/', 'Cannot use "oxide-kv demo"; use `%oxide-kv export`'],
+    ['try: oxide-kv demo', 'Key "try: oxide-kv demo" not found'],
+    ['keys.jsonl', 'line 1: field "oxide-kv notes" is unknown'],
+    ['', '  to add it    %oxide-kv member remove 2, then %oxide-kv member add 2 a:1'],
+  ] as const)("npx stays out of a user's text: %s", ([word, text]) => {
+    expect(addNpxPrefix(text.replaceAll('%', ''), [word])).toBe(text.replaceAll('%', 'npx '));
   });
 
   test('write() keeps bytes as they are', () => {

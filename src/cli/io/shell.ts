@@ -1,0 +1,13 @@
+/** Formats the arguments of the commands that messages suggest, so that users can paste those commands into a shell. */
+
+/** Quotes a text so that the user's shell takes it as one word. A text without special characters stays as it is. */
+export function quoteForShell(text: string, platform: string = process.platform): string {
+  // Only double quotes work in both cmd.exe and PowerShell, and no path on Windows contains one.
+  if (platform === 'win32') return /^[\w./:\\+-]+$/.test(text) ? text : `"${text}"`;
+  return /^[\w./:@%+-][\w./:@%+=,-]*$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
+/** Quotes a path for the user's shell, and keeps the command from taking it for an option. */
+export function quotePathForShell(path: string): string {
+  return quoteForShell(path.startsWith('-') ? `./${path}` : path);
+}

@@ -1,0 +1,23 @@
+/** Tests that a shell reads a quoted argument as the text that it was made from. */
+
+import { execFileSync } from 'node:child_process';
+import { expect, test } from 'vitest';
+import { quoteForShell, quotePathForShell } from '../../../src/cli/io/shell.ts';
+import { requireLinux } from '../../support/requirements.ts';
+
+test('a shell reads each quoted text as one unchanged word', requireLinux(), () => {
+  const texts = ['plain/raft.ts', 'my raft.ts', "Anna's (2).ts", '$HOME', '~', '*', 'a\\b', '"', '[::1]:9001', ''];
+  const words = texts.map((text) => quoteForShell(text));
+  const output = execFileSync('sh', ['-c', `printf '%s\\n' ${words.join(' ')}`], { encoding: 'utf8' });
+  expect(output).toBe(`${texts.join('\n')}\n`);
+  expect(words[0]).toBe('plain/raft.ts');
+});
+
+test('on Windows, a path gets double quotes if it needs any', () => {
+  expect(quoteForShell('C:\\data\\node-1', 'win32')).toBe('C:\\data\\node-1');
+  expect(quoteForShell('C:\\my data', 'win32')).toBe('"C:\\my data"');
+});
+
+test('a path does not look like an option', () => {
+  expect(quotePathForShell('-raft.ts')).toBe('./-raft.ts');
+});
