@@ -15,6 +15,7 @@ import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
 const LAPTOP = { width: 1536, height: 730 };
 const SECTION = 'figure-8-overwritten';
+const ENDING = 'safety-properties';
 const LEVEL = 'no-majority';
 
 interface View {
@@ -25,12 +26,15 @@ interface View {
   readonly read: (page: Page) => Promise<unknown>;
   /** Clicks something, presses a key, and expects the key to have its usual effect. */
   readonly clickAndPressKey: (page: Page) => Promise<void>;
-  /** Describes what Back and a reload must bring back, if that is less than `read` does. */
-  readonly readAfterReturn?: (page: Page) => Promise<unknown>;
 }
 
 async function settle(page: Page): Promise<void> {
-  await page.locator(':is(.app, figure)[aria-busy=false], .sheet').first().waitFor();
+  // No figure is near the end of part 1, so none is recorded there.
+  const isAtEnding = page.url().endsWith(`#${ENDING}`);
+  await page
+    .locator(isAtEnding ? '.ways' : ':is(.app, figure)[aria-busy=false], .sheet')
+    .first()
+    .waitFor();
   await page.evaluate(waitForFrames);
 }
 
@@ -101,6 +105,21 @@ function isInView(rule: Locator): Promise<boolean> {
   });
 }
 
+/** A view in which the reader has scrolled to the paragraph of a link. */
+function createViewAtLink(fragment: string, linkName: string): View {
+  const findLink = (page: Page): Locator => page.getByRole('link', { name: linkName, exact: true }).last();
+  return {
+    fragment,
+    work: (page) => scrollToMiddle(findLink(page)),
+    read: (page) => isInView(findLink(page)),
+    clickAndPressKey: async (page) => {
+      await findLink(page).locator('..').locator('b').first().click();
+      await page.keyboard.press('PageUp');
+      await expect.poll(() => isInView(findLink(page))).toBe(false);
+    },
+  };
+}
+
 const VIEWS: Readonly<Record<string, View>> = {
   'the essay': {
     fragment: SECTION,
@@ -146,12 +165,13 @@ const VIEWS: Readonly<Record<string, View>> = {
     fragment: 'sheet',
     work: (page) => scrollToMiddle(findSheetRule(page)),
     read: (page) => isInView(findSheetRule(page)),
-    readAfterReturn: (page) => page.title(),
     clickAndPressKey: async (page) => {
       await page.locator('.sheet-page').nth(1).getByRole('heading').first().click();
       await expectPageDownToScroll(page);
     },
   },
+  'the answers of the exam': createViewAtLink('sheet', 'Level 12'),
+  'the rules of part 1': createViewAtLink(ENDING, 'Essay 17'),
 };
 
 /** Expects `read` to give the same before and after each of the steps. */
@@ -185,14 +205,14 @@ const HABITS: Readonly<Record<string, (page: Page, view: View) => Promise<void>>
   },
   'a click and then a key': (page, { clickAndPressKey }) => clickAndPressKey(page),
   'a print': (page, { read }) => expectKept(page, read, () => page.pdf()),
-  'a reload': (page, { read, readAfterReturn = read }) => {
+  'a reload': (page, { read }) => {
     // The second reload interrupts the replay of the first.
     const reloadTwice = (): Promise<unknown> => page.reload().then(() => page.reload());
-    return expectKept(page, readAfterReturn, () => page.reload(), reloadTwice);
+    return expectKept(page, read, () => page.reload(), reloadTwice);
   },
-  'leaving and Back': (page, { read, readAfterReturn = read }) => {
+  'leaving and Back': (page, { read }) => {
     const urls = [`${PAGE}#serial-numbers`, `${PAGE}#crash-the-leader`, 'about:blank'];
-    return expectKept(page, readAfterReturn, ...urls.map((url) => () => leaveAndReturn(page, url)));
+    return expectKept(page, read, ...urls.map((url) => () => leaveAndReturn(page, url)));
   },
 };
 
@@ -228,7 +248,7 @@ describe('habits', NEEDS_CHROMIUM, () => {
     return page;
   }
 
-  test.each(sampleRows(ROWS, 2))('%s is not disturbed by %s', async (_viewName, _habitName, view, habit) => {
+  test.each(sampleRows(ROWS, 3))('%s is not disturbed by %s', async (_viewName, _habitName, view, habit) => {
     const page = await openPage(view.fragment);
     await view.work(page);
     await settle(page);

@@ -6,73 +6,12 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { at } from '../../../src/lib/assert.ts';
-import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
-import { openFirefox } from '../../support/firefox.ts';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { findFreePorts } from '../../support/ports.ts';
-import { requirePrograms } from '../../support/requirements.ts';
+import { BROWSERS, type Driver, type View } from './drivers.ts';
 import { findCenteredSection, waitForFrames } from './page-probes.ts';
 
 const SECTION = 'committing';
-/** WebDriver names the keys by private characters. */
-const WEBDRIVER_KEYS = { Tab: '\uE004', Enter: '\uE007' };
-
-type Script = (text: string) => unknown;
-
-/** A page, or the frame in it. */
-interface View {
-  readonly press: (key: keyof typeof WEBDRIVER_KEYS) => Promise<unknown>;
-  readonly run: (script: Script, text?: string) => Promise<unknown>;
-}
-
-/** What the tests need of a browser. */
-interface Driver extends View {
-  readonly open: (url: string) => Promise<unknown>;
-  readonly go: (where: 'Back' | 'Forward' | 'Refresh') => Promise<unknown>;
-  readonly frame: View;
-}
-
-async function driveChromium(): Promise<Driver> {
-  const browser = await launchChromium();
-  onTestFinished(() => browser.close());
-  const page = await browser.newPage({ viewport: { width: 1366, height: 730 } });
-  const moves = { Back: () => page.goBack(), Forward: () => page.goForward(), Refresh: () => page.reload() };
-  const press: View['press'] = (key) => page.keyboard.press(key);
-  return {
-    open: (url) => page.goto(url),
-    go: (where) => moves[where](),
-    press,
-    run: (script, text = '') => page.evaluate(script, text),
-    frame: { press, run: (script, text = '') => at(page.frames(), 1).evaluate(script, text) },
-  };
-}
-
-async function driveFirefox(): Promise<Driver> {
-  const call = await openFirefox();
-  const run: View['run'] = (script, text = '') =>
-    call('ExecuteScript', { script: `return (${String(script)})(...arguments)`, args: [text] });
-  const press: View['press'] = (key) => {
-    const actions = ['keyDown', 'keyUp'].map((type) => ({ type, value: WEBDRIVER_KEYS[key] }));
-    return call('PerformActions', { actions: [{ type: 'key', id: 'keyboard', actions }] });
-  };
-  const actInFrame = async (act: () => Promise<unknown>): Promise<unknown> => {
-    await call('SwitchToFrame', { id: 0, focus: false });
-    try {
-      return await act();
-    } finally {
-      await call('SwitchToParentFrame', {});
-    }
-  };
-
-  return {
-    open: (url) => call('Navigate', { url }),
-    go: (where) => call(where, {}),
-    press,
-    run,
-    frame: { press: (key) => actInFrame(() => press(key)), run: (...args) => actInFrame(() => run(...args)) },
-  };
-}
 
 let port = 0;
 const server = createServer(({ url = '' }, response) => {
@@ -166,10 +105,7 @@ async function openPage(driver: Driver, fragment: string): Promise<void> {
   await driver.open(`http://127.0.0.1:${port}/raft.html${fragment}`);
 }
 
-for (const [browserName, options, drive] of [
-  ['Chromium', NEEDS_CHROMIUM, driveChromium],
-  ['Firefox', requirePrograms('firefox-esr'), driveFirefox],
-] as const) {
+for (const [browserName, options, drive] of BROWSERS) {
   describe(`in ${browserName}`, options, () => {
     // The ways share a browser, because Firefox takes long to start.
     test('Tab goes on in the section that is shown, which has no focus ring', async () => {

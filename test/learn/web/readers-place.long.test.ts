@@ -1,0 +1,173 @@
+/**
+ * Back, Forward and a reload return to the place that the reader has left, and Tab goes on there. Browsers differ in
+ * what they restore by themselves and when, so every test runs in Chromium and in Firefox.
+ */
+
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { sampleRows } from '../../support/tags.ts';
+import { BROWSERS, type Driver, type View } from './drivers.ts';
+import { waitForFrames } from './page-probes.ts';
+
+let port = 0;
+const server = createServer(({ url = '' }, response) => {
+  response.setHeader('Content-Type', 'text/html; charset=utf-8');
+  if (url === '/raft.html') return response.end(readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url)));
+
+  const frameUrl = new URL(url, 'http://course').searchParams.get('frame');
+  const frame = frameUrl === null ? '' : `<iframe src="${frameUrl}" width="100%" height="500"></iframe>`;
+  return response.end(`<!doctype html><p style="height: 50px"></p>${frame}<p style="height: 2000px">`);
+});
+
+beforeAll(async () => {
+  port = await findFreePorts(1);
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+});
+afterAll(() => void server.close());
+
+/** The address of each place, and the selector of a link there. */
+const PLACES = {
+  'the answers of the exam': ['sheet', '.exam li:nth-child(12) .sheet-link'],
+  'the rules of part 1': ['safety-properties', '.sheet-page a[href="#committing"]'],
+  // This link leads to the address that is open.
+  'the rules of part 2': ['pre-vote', '.sheet-page a[href="#pre-vote"]'],
+} as const;
+
+/** This runs in the page. */
+function isInWindow(selector: string): boolean {
+  const { top = -1, bottom = 0 } = document.querySelector(selector)?.getBoundingClientRect() ?? {};
+  return top >= 0 && bottom > top && bottom <= innerHeight;
+}
+
+function createReader({ press, run }: View, link: string) {
+  const waitUntil = async (script: Parameters<View['run']>[0], expected: boolean, message: string): Promise<void> => {
+    await expect.poll(() => run(script, link), { message }).toBe(expected);
+    await run(waitForFrames);
+  };
+  const scrollToLink = async (): Promise<void> => {
+    await waitUntil((query) => document.querySelector(query) !== null, true, link);
+    await run((query) => {
+      scrollBy(0, (document.querySelector(query)?.getBoundingClientRect().top ?? 0) - innerHeight / 2);
+    }, link);
+    await run(waitForFrames);
+  };
+
+  return {
+    scrollToLink,
+    followLink: async (): Promise<void> => {
+      await run((query) => document.querySelector<HTMLElement>(query)?.focus({ preventScroll: true }), link);
+      await press('Enter');
+      await waitUntil(isInWindow, false, `${link} is left`);
+    },
+    expectPlace: async (message: string): Promise<void> => {
+      await waitUntil(isInWindow, true, message);
+      expect(await run(isInWindow, link), message).toBe(true);
+    },
+    expectTabToGoOn: async (message: string): Promise<void> => {
+      const before = Number(await run(() => scrollY));
+      await press('Tab');
+      await run(waitForFrames);
+      // The next link may lie just outside the window.
+      const distance = Math.abs(Number(await run(() => scrollY)) - before) / Number(await run(() => innerHeight));
+      expect(distance, message).toBeLessThan(1);
+      expect(await run(() => document.activeElement?.matches('.sheet-page a')), message).toBe(true);
+    },
+  };
+}
+
+type Habit = (driver: Driver, reader: ReturnType<typeof createReader>) => Promise<unknown>;
+
+const HABITS: Readonly<Record<string, Habit>> = {
+  'a link and Back': ({ go }, { followLink }) => followLink().then(() => go('Back')),
+  'a reload': ({ go }) => go('Refresh'),
+  'two reloads': ({ go }) => go('Refresh').then(() => go('Refresh')),
+  'another site and Back': ({ open, go }) => open(`http://localhost:${port}/`).then(() => go('Back')),
+  'Back and Forward': ({ go }) => go('Back').then(() => go('Forward')),
+  'a link, a reload and Back': async ({ go }, { followLink }) => {
+    await followLink();
+    await go('Refresh');
+    await go('Back');
+  },
+  'a link, a resize and Back': async ({ go, resize }, { followLink }) => {
+    await followLink();
+    await resize(1200, 600);
+    await go('Back');
+  },
+  'a resize, a print and a reload': async ({ go, resize, print }, { expectPlace }) => {
+    await resize(700, 800);
+    await expectPlace('a resize');
+    await print();
+    await expectPlace('a print');
+    await go('Refresh');
+  },
+};
+
+const ROWS = Object.entries(HABITS).flatMap((habit) => Object.entries(PLACES).map((place) => [habit, place] as const));
+
+for (const [browserName, options, drive] of BROWSERS) {
+  describe(`in ${browserName}`, { ...options, timeout: 300_000 }, () => {
+    // The rows share a browser, because Firefox takes long to start. The gate has the first two habits in all places.
+    test('each habit returns to each place, and Tab goes on there', async () => {
+      const driver = await drive();
+      const rows = [...ROWS.slice(0, 6), ...sampleRows(ROWS.slice(6), 7)];
+      for (const [[habitName, habit], [placeName, [fragment, link]]] of rows) {
+        const reader = createReader(driver, link);
+        await driver.resize(1366, 800);
+        await driver.open(`http://127.0.0.1:${port}/`);
+        await driver.open(`http://127.0.0.1:${port}/raft.html#${fragment}`);
+        await reader.scrollToLink();
+        await habit(driver, reader);
+        await reader.expectPlace(`${habitName} in ${placeName}`);
+        await reader.expectTabToGoOn(`Tab after ${habitName} in ${placeName}`);
+      }
+    });
+
+    test('a frame returns to each place, and leaves the course at its top', async () => {
+      const driver = await drive();
+      const rows = ['127.0.0.1', 'localhost'].flatMap((host) => Object.values(PLACES).map((each) => ({ host, each })));
+      for (const { host, each } of sampleRows(rows, 4)) {
+        const [fragment, link] = each;
+        const frameUrl = `http://${host}:${port}/raft.html#${fragment}`;
+        const reader = createReader(driver.frame, link);
+        await driver.open(`http://127.0.0.1:${port}/?frame=${encodeURIComponent(frameUrl)}`);
+        await reader.scrollToLink();
+        await reader.followLink();
+        // At a link within a part, the browser itself scrolls a course of the same host.
+        await driver.run(() => scrollTo(0, 0));
+        await driver.run(() => history.back());
+        await reader.expectPlace(`Back in ${frameUrl}`);
+        expect(await driver.run(() => scrollY), frameUrl).toBe(0);
+        await reader.expectTabToGoOn(`Tab in ${frameUrl}`);
+
+        // A browser may deny storage to another site.
+        if (host === 'localhost') continue;
+        await reader.scrollToLink();
+        await driver.run(() => scrollTo(0, 0));
+        await driver.go('Refresh');
+        await reader.expectPlace(`a reload around ${frameUrl}`);
+        expect(await driver.run(() => scrollY), frameUrl).toBe(0);
+      }
+    });
+
+    test('a reload returns to a place that is drawn late: on a sheet that waits for its server, and in a level', async () => {
+      const pageServer = await PageServer.start({ host: '127.0.0.1', port: 0 });
+      onTestFinished(() => pageServer.close());
+      const driver = await drive();
+      await driver.resize(500, 500);
+      const places = [PLACES['the answers of the exam'], ['figure-8', '[aria-label=Selection] h2']] as const;
+      for (const [fragment, link] of places) {
+        const reader = createReader(driver, link);
+        await driver.open(`${pageServer.urls[0]}#${fragment}`);
+        await reader.scrollToLink();
+        const before = await driver.run(() => Math.round(scrollY));
+        expect(before).toBeGreaterThan(0);
+        await driver.go('Refresh');
+        await expect.poll(() => driver.run(() => Math.round(scrollY)), { message: fragment }).toBe(before);
+      }
+    });
+  });
+}
