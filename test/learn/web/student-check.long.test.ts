@@ -149,6 +149,28 @@ restart n1`;
   expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toMatch(problem);
 });
 
+test.each([
+  ['crash all', 'crash all', 'no leader', /needs "crash all", which no button sends\..* offers no move$/],
+  ['crash, crash all', 'crash all', 'no leader', /offers "crash n1", "crash n2", "crash n3"$/],
+  ['heal, slow', 'slow n1>n2 900ms', 'leader n2', /needs "slow n1>n2 900ms".* offers "slow n1>n2 80ms", /],
+  ['partition', 'partition n1 | n2 | n3', 'candidate n2', /needs "partition n1 \| n2 \| n3"/],
+  ['partition', 'partition n3 n2 | n1', 'leader n2', /^$/],
+  ['crash', 'crash leader', 'leader n2', /^$/],
+])('with the tools "%s", the check knows whether a button sends "%s"', async (tools, move, goal, problem) => {
+  const source = `# Buttons
+# cluster: 3 nodes, n1 n2 first
+# tools: ${tools}
+# text: Reach the goal.
+# goal: ${goal}
+# hint: Use the tool.
+# why: It took effect.
+run until leader n1
+run 100ms
+# solution
+${move}`;
+  expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toMatch(problem);
+});
+
 const createSource = (goal: string): string => `# Elections without end
 # cluster: 3 nodes, n1 first
 # tools: crash

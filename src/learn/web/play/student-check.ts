@@ -4,13 +4,15 @@
  * are then compared with the servers on the screen, without the conditions that chose the text.
  */
 
+import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
+import { formatAction } from '../../../script/action.ts';
 import type { ServerState } from '../../../sim/trace/trace.ts';
 import { parseAction, parseGoals } from '../../lessons/lesson.ts';
 import type { LevelCheckResult } from '../../lessons/level-check.ts';
 import type { Level } from '../../lessons/level.ts';
 import { DEAD_END_REASON, GOOD_MOMENT_HINT, LONG_RUN_REASON } from '../../lessons/pauses.ts';
-import { isLeading } from '../../lessons/run-history.ts';
+import { findLeader, isLeading } from '../../lessons/run-history.ts';
 import { Player } from './player.ts';
 import { listOfferedCommands } from './tools.ts';
 
@@ -31,6 +33,7 @@ const RUN_ON_MS = 3000;
 const PAUSES_MAX = 20;
 const RANDOM_RUN_COUNT = 20;
 const FAILURES_SHOWN_MAX = 5;
+const BUTTONS_SHOWN_MAX = 20;
 /** In a sequence of moves, this line stands for pressing Run once. */
 const RUN_ONCE = 'Run';
 
@@ -155,6 +158,7 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
     const { view } = player;
     if (view.isSolved) break;
     if (action.kind !== 'runFor') {
+      checkIsOffered(player, line);
       await makeMove(player, level, line);
     } else {
       const { until, ms } = action;
@@ -206,6 +210,32 @@ async function playMoves(player: Player, level: Level, moves: string[], random: 
   }
   await checkDeadEnd(player, level);
   return 'ends';
+}
+
+/** A level has no command line, so a move that its tools allow is still impossible unless a button sends it now. */
+function checkIsOffered({ view }: Player, line: string): void {
+  const offered = listOfferedCommands(view);
+  const command = formatAction(parseAction(line));
+  // A button names the leader by its id, and has no ordinal for the only message of its kind.
+  const leaderId = findLeader(at(view.trace, view.trace.length - 1))?.id;
+  const spellings = [command, command.replace(/^(deliver|drop|duplicate) next /, '$1 ')];
+  if (leaderId !== undefined) spellings.push(command.replace(/ leader\b/, ` n${leaderId}`));
+  if (offered.some((each) => spellings.map(normalizeCommand).includes(normalizeCommand(each)))) return;
+
+  const isSimilar = (each: string): boolean => each.split(' ')[0] === command.split(' ')[0];
+  const sorted = offered.toSorted((a, b) => Number(isSimilar(b)) - Number(isSimilar(a)));
+  const shown = sorted.slice(0, BUTTONS_SHOWN_MAX).map((each) => `"${each}"`);
+  if (sorted.length > shown.length) shown.push(`and ${sorted.length - shown.length} more`);
+  throw new StudentProblem(
+    `needs "${line}", which no button sends. At that moment, the page offers ${shown.join(', ') || 'no move'}`,
+  );
+}
+
+/** Writes a command in one way. Neither the order of a partition's sides nor that of their servers matters. */
+function normalizeCommand(command: string): string {
+  const action = parseAction(command);
+  if (action.kind !== 'partition') return formatAction(action);
+  return JSON.stringify(action.groups.map((group) => group.toSorted((a, b) => a - b).join()).toSorted());
 }
 
 async function makeMove(player: Player, level: Level, command: string): Promise<void> {
