@@ -175,7 +175,8 @@ export function goToPlace(sectionName: string | undefined): void {
   if (isLoading && section !== null && (stored !== undefined || window.parent !== window)) {
     const { id } = section;
     section.removeAttribute('id');
-    addEventListener('load', () => (section.id = id));
+    // Firefox looks for the section once more after this event.
+    addEventListener('load', () => setTimeout(() => (section.id = id)));
   }
 }
 
