@@ -90,6 +90,23 @@ function holdCloses(): (() => void)[] {
 }
 
 describe('NodeFileSystem', () => {
+  test('accepts a directory that another process creates at the same moment', () => {
+    const { mkdirSync } = nodeFs;
+    const mkdirSpy = vi.spyOn(nodeFs, 'mkdirSync').mockImplementation((path, options) => {
+      mkdirSync(path);
+      return mkdirSync(path, options);
+    });
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      mkdirSpy.mockRestore();
+      syncBuiltinESMExports();
+    });
+
+    const path = `${temporaryDirectory()}/data/n1`;
+    new NodeFileSystem().makeDirectory(path);
+    expect(statSync(path).isDirectory()).toBe(true);
+  });
+
   test('creates files and directories that only the owner can access', () => {
     const root = temporaryDirectory();
     const fs = new NodeFileSystem();
