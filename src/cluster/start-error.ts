@@ -1,6 +1,6 @@
 /** Defines the error that is thrown when a node fails to start. */
 
-import { CorruptionError, StorageError } from '../lib/errors.ts';
+import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
 
 /**
  * The node could not be started, for example because its directory is in use, its port is taken, or its data is
@@ -16,6 +16,9 @@ export class StartError extends Error {
     this.code = code;
   }
 }
+
+/** A client port is taken or blocked, and only `strict` keeps the cluster from moving to other ports. */
+export class BlockedPortError extends OxideError {}
 
 /**
  * Converts a storage error into a {@link StartError}, so that callers get the same error whether the start failed in
