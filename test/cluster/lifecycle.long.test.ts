@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
@@ -169,6 +169,30 @@ describe('Cluster.start() rejects', () => {
     await expect(Cluster.start({ nodes: 1, dataDir })).rejects.toThrow(`in use by process ${process.pid}`);
     await first.client().set('a', 'undisturbed');
     expect(await first.client().getText('a')).toBe('undisturbed');
+  });
+
+  test.each([
+    ['notes.txt', /it contains "notes.txt" but no "cluster.json"/],
+    ['member/snap/db', /it holds the data of etcd.*snapshot restore.*member\/snap\/db/],
+  ])('a directory that has %s but no store, and leaves it alone', async (file, message) => {
+    const dataDir = temporaryDirectory();
+    mkdirSync(dirname(join(dataDir, file)), { recursive: true });
+    writeFileSync(join(dataDir, file), '');
+    await expect(Cluster.start({ nodes: 1, dataDir })).rejects.toThrow(message);
+    expect(readdirSync(dataDir)).toHaveLength(1);
+  });
+
+  test('neither a fresh volume, nor a store with other files beside it', async () => {
+    const dataDir = temporaryDirectory();
+    for (const name of ['lost+found', 'node-1']) mkdirSync(join(dataDir, name));
+    for (const name of ['.DS_Store', 'desktop.ini', 'cluster.json.tmp']) writeFileSync(join(dataDir, name), '');
+    const first = await startCluster({ nodes: 1, dataDir });
+    await first.client().set('a', 'kept');
+    await first.stop();
+
+    writeFileSync(join(dataDir, 'notes.txt'), '');
+    const second = await startCluster({ dataDir });
+    expect(await second.client().getText('a')).toBe('kept');
   });
 
   test('a port that is in use if strict is set, and otherwise moves to the next free ports and emits an event', async () => {

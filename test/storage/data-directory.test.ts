@@ -170,6 +170,15 @@ describe('DataDirectory', () => {
     );
   });
 
+  test("open() names the restore and its file when it is given etcd's directory", () => {
+    const fs = new CrashFileSystem();
+    fs.makeDirectory(`${PATH}/member/snap`);
+    fs.overwriteFile(`${PATH}/member/snap/db`, encodeUtf8('x'));
+    for (const path of [PATH, `${PATH}/member`]) {
+      expect(() => open(fs, { path })).toThrow(new RegExp(`snapshot restore.*"${PATH}/member/snap/db"`));
+    }
+  });
+
   const volumeNames = ['lost+found', '.snapshot', '.zfs', '.fseventsd', '#recycle', 'System Volume Information'];
   test.each(volumeNames)('open() accepts a directory with only a lock file and the %s of a new volume', (name) => {
     const fs = new CrashFileSystem();

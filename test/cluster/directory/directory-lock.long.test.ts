@@ -95,7 +95,7 @@ describe('DirectoryLock.take()', () => {
       ),
     );
     onTestFinished(() => locks.forEach((lock) => lock.release()));
-    writeFileSync(`${directory}/data`, '');
+    writeFileSync(`${directory}/node-1`, '');
     mkdirSync(`${emptiedDirectory}/.snapshot`);
     rmSync(deletedDirectory, { recursive: true });
     for (const each of [emptiedDirectory, directory]) for (const name of listLocks(each)) rmSync(`${each}/${name}`);
