@@ -351,18 +351,19 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
     expect(await readData(storeAddress)).toEqual(data);
   });
 
-  test('the only survivor gives its data to a new cluster, and to the command that snapshot save names', async () => {
+  test('the only survivor gives all its data to a new cluster, whose revisions are higher', async () => {
     const { data, survivor } = await loseMajority();
     const { err } = await run('snapshot', 'save', join(folder, 'refused.db'), '--timeout', '2s');
-    expect(err).toContain('If a majority is lost for good');
-    await runShell(at(err.split('`'), 1).replace('FILE', 'survivor.db'));
-    expect(await readBackupData('survivor.db')).toEqual(data);
+    expect(err).toContain("If a majority is lost for good, `oxide-kv inspect DIR --keys ''`");
+    await survivor.stop('SIGKILL');
+    const { out } = await runInProcess(['inspect', getMachineDirectory(1)]);
+    const lastIndex = Number(/last entry {2}term \d+, index (\d+)/.exec(out)?.[1]);
 
-    await runShell(readBlock('rescue-keys').replace(' DIR ', ` ${getMachineDirectory(1)} `));
-    await survivor.stop();
-    await startServe('');
-    await runShell(readBlock('rescue-import'));
+    const recipe = readBlock('rescue').replaceAll('9901', String(firstPort + 10));
+    await runShell(`trap 'kill $server' ERR\n${recipe.replace(' DIR ', ` ${getMachineDirectory(1)} `)}\nwait`);
+    await runWithServers(readBlock('backup').replace(/.*\n/, '').replace('backup.db', 'rescued.db'));
     expect(await readData(storeAddress)).toEqual(data);
+    expect(Number(/revision (\d+)/.exec((await run('set', 'a', '1')).out)?.[1])).toBeGreaterThan(1000 * lastIndex);
   });
 
   test('a leader with a slow disk is found and relieved', async () => {

@@ -4,6 +4,7 @@ import { type LockHolder, formatHolder } from '../../cluster/directory/directory
 import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { encodeJsonBytes } from '../../lib/codec/json-bytes.ts';
 import { formatBytes, formatCount } from '../../lib/units.ts';
+import type { LogPosition } from '../../raft/messages.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from '../offline/report.ts';
 
 const KEY_CHARACTERS_MAX = 24;
@@ -30,6 +31,9 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
     rows.push(['hard state', `term ${term}, vote ${vote === 0 ? 'none' : `n${vote}`}, commit ${commit}`]);
   }
 
+  const last = findLastEntry(report);
+  if (last !== undefined) rows.push(['last entry', `term ${last.term}, index ${last.index}`]);
+
   return [
     `Data directory ${report.path}`,
     ...rows.map(([name, text]) => `  ${name.padEnd(12)}${text}`),
@@ -42,6 +46,13 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
       .map((text) => `  ${'DAMAGE'.padEnd(12)}${text}`),
     `  ${formatConclusion(report)}`,
   ];
+}
+
+/** Of two nodes, the one whose last entry is more up-to-date has all the committed entries of the other (§5.4.1). */
+function findLastEntry({ log, snapshots, tree }: NodeReport): LogPosition | undefined {
+  const checkpoint = tree?.checkpoint ?? snapshots.at(-1);
+  if (log === undefined || log.lastIndex <= (checkpoint?.index ?? 0)) return checkpoint;
+  return { term: log.lastTerm, index: log.lastIndex };
 }
 
 /** Formats a report as JSON. Keys that are not text are encoded as base64. */

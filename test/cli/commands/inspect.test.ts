@@ -37,6 +37,7 @@ describe('oxide-kv inspect', () => {
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
+        '  last entry  term 2, index 10',
         '  log         entries 1 to 10, terms 1 to 2, 2 segments, 672 B',
         '    wal/000001.wal  419 B, 2 records',
         '      7 entries, 1 to 6, terms 1 to 2',
