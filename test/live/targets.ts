@@ -98,7 +98,7 @@ class SingleProcessTarget implements TortureTarget {
 
   async #spawn(): Promise<void> {
     const { nodeCount, directory } = this.#options;
-    const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory, ...FAST_ELECTIONS];
+    const args = ['serve', '--json', '--events', '--data', `${directory}/data`, ...FAST_ELECTIONS];
     args.push('--nodes', String(nodeCount), '--client-port', String(this.#basePort));
     this.#child = new CliProcess(args, {
       onUnexpectedExit: (reason) => this.unexpectedExits.push(`"serve" ${reason}`),
@@ -178,7 +178,7 @@ class ThreadsTarget implements TortureTarget {
 
   async start(): Promise<void> {
     const { nodeCount, directory, seed, snapshotEntries } = this.#options;
-    const cluster = await Cluster.start({ nodes: nodeCount, dataDir: directory, seed, snapshotEntries });
+    const cluster = await Cluster.start({ nodes: nodeCount, dataDir: `${directory}/data`, seed, snapshotEntries });
     this.#cluster = cluster;
     cluster.onEvent(({ atMs, node, level, text }) => {
       if (level > 1) return;
