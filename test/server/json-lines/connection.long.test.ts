@@ -6,7 +6,7 @@ import { fromLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { ListenError } from '../../../src/net/address.ts';
 import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
-import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
+import { TIMED_OUT, decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { ServerMetrics } from '../../../src/server/counters.ts';
 import { JsonConnection } from '../../../src/server/json-lines/connection.ts';
@@ -28,6 +28,11 @@ beforeEach(async () => {
 
 const b64 = (text: string): string => Buffer.from(text).toString('base64');
 const toLine = (value: unknown): string => `${JSON.stringify(value)}\n`;
+
+const setIfLocked = (key: string): object => ({
+  // oxlint-disable-next-line no-thenable -- this `then` is the protocol's field
+  Txn: { if: [{ key: 'a', token: 7 }], else: [{ Set: { key, value: '1' } }], then: [] },
+});
 
 /** Sends `requests` on one connection in one write, and returns the responses. */
 const sendRequests = (...requests: readonly unknown[]): Promise<readonly string[]> =>
@@ -385,7 +390,9 @@ describe('json lines: framing and pipelining', () => {
     service.deliver = (send) => heldReplies.push(send);
     const connection = await openRawConnection(server.port);
     const [set, get, del] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }, { Delete: { key: 'a' } }];
-    connection.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
+    connection.socket.end(
+      [set, { Set: { key: 'b', value: '2' } }, get, get, del, get].map((request) => toLine(request)).join(''),
+    );
     const batchSizes: number[] = [];
     while (batchSizes.length < 4) {
       await until(() => heldReplies.length > 0);
@@ -400,6 +407,46 @@ describe('json lines: framing and pipelining', () => {
       '{"status":"not_found"}',
       '',
     ]);
+  });
+
+  const setA = { Set: { key: 'a', value: '1' } };
+  test.each<readonly [string, readonly unknown[], readonly number[]]>([
+    ['one key', [setA, { Cas: { key: 'a', expected: '1', value: '2' } }, { Delete: { key: 'a' } }], [1, 1, 1]],
+    ['one key in two encodings', [setA, { Set: { key: b64('a'), value: '', encoding: 'base64' } }], [1, 1]],
+    ['a lock', [{ Lock: { name: 'a', ttl_ms: 1000 } }, { Unlock: { name: 'a', token: 7 } }, setA], [1, 1, 1]],
+    ['a key that others compare', [setA, setIfLocked('b'), setIfLocked('c'), setA, setIfLocked('b')], [1, 2, 1, 1]],
+    ['one key in transactions', [setIfLocked('b'), setIfLocked('b')], [1, 1]],
+    [
+      'one tx_id',
+      [{ BeginTx: { tx_id: 't', ops: [] } }, { DecideTx: { tx_id: 't', decision: { Abort: null } } }],
+      [1, 1],
+    ],
+    ['one key, if they are marked "concurrent"', [setA, { Set: { ...setA.Set, concurrent: true } }, setA], [2, 1]],
+  ])('writes to %s are in flight together only if their order does not matter', async (_, requests, expectedSizes) => {
+    const heldReplies: (() => void)[] = [];
+    service.intercept = () => ({ kind: 'ok', index: 1 });
+    service.deliver = (send) => heldReplies.push(send);
+    const connection = await openRawConnection(server.port);
+    connection.socket.end(requests.map(toLine).join(''));
+    for (const size of expectedSizes) {
+      await until(() => heldReplies.length >= size);
+      expect(heldReplies).toHaveLength(size);
+      for (const send of heldReplies.splice(0)) send();
+    }
+    expect((await connection.closed).trimEnd().split('\n')).toHaveLength(requests.length);
+  });
+
+  test('the waiting writes of a client that has left are made until one of them fails', async () => {
+    const heldReplies: (() => void)[] = [];
+    service.intercept = () => (service.requests.length === 3 ? TIMED_OUT : undefined);
+    service.deliver = (send) => heldReplies.push(send);
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(toLine(setA).repeat(9));
+    await until(() => heldReplies.length > 0);
+    connection.socket.resetAndDestroy();
+    await until(() => server.connectionCount === 0);
+    while (heldReplies.length > 0) heldReplies.shift()?.();
+    expect(service.requests).toHaveLength(3);
   });
 
   test('Status and requests marked "concurrent" do not wait for earlier requests', async () => {
