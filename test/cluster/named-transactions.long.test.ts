@@ -42,11 +42,34 @@ describe('a transaction with a tx_id', () => {
     // The transaction and the later write take one log entry each. The key that records the transaction's outcome has a
     // lease, so the leader may also have appended one entry that checkpoints lease time.
     expect(Number(laterWrite['index'])).toBeLessThanOrEqual(Number(earlierWrite['index']) + 3);
-    expect(await send(beginTx('t1', put('a', '9')))).toEqual(response);
+    expect(await send(beginTx('t1', ...ops))).toEqual(response);
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });
+    // The hash must not change, because a record outlasts an upgrade.
     expect(await send({ Scan: { prefix: '\0tx\0' } })).toMatchObject({
-      data: [{ key: '\0tx\0t1', value: 'committed' }],
+      data: [{ key: '\0tx\0t1', value: 'committed 74cdf35b680e1ab820122261673b47fa' }],
     });
+  });
+
+  test('is rejected if its tx_id has committed other writes', async () => {
+    const committed = await send(beginTx('t2', put('c', '1'), put('d', '')));
+    for (const ops of [
+      [put('c', '2'), put('d', '')],
+      [put('c', '1'), { Delete: { key: 'd' } }],
+      [put('c1', ''), put('d', '')],
+      [put('c', '1')],
+      [],
+    ]) {
+      expect(await send(beginTx('t2', ...ops))).toMatchObject({ status: 'error', code: 'compare_failed', tx_id: 't2' });
+    }
+    expect(await send({ Get: { key: 'c' } })).toEqual({ status: 'ok', data: '1' });
+    expect(await send(beginTx('t2', put('d', ''), put('c', '1')))).toEqual(committed);
+  });
+
+  test('can be repeated if its record is from version 0.1.0, which has no hash', async () => {
+    const { revision } = await send({ Set: { key: '\0tx\0t3', value: 'committed' } });
+    expect(await send(beginTx('t3', put('e', '1')))).toMatchObject({ decision: 'commit', decide_index: revision });
+    expect(await send(decideTx('t3', { Commit: null }))).toEqual({ status: 'ok', index: revision });
+    expect(await send({ Get: { key: 'e' } })).toEqual({ status: 'not_found' });
   });
 
   test('can be aborted before it commits, and not after', async () => {
@@ -70,9 +93,9 @@ describe('a transaction with a tx_id', () => {
       reason: expect.any(String),
     });
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'not_found' });
-    await send(beginTx('t1', put('a', '1')));
-    expect(await send(decideTx('t1', { Commit: null }))).toMatchObject({ status: 'ok' });
-    for (const lateRequest of [decideTx('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }]) {
+    await send(beginTx('t4', put('a', '1')));
+    expect(await send(decideTx('t4', { Commit: null }))).toMatchObject({ status: 'ok' });
+    for (const lateRequest of [decideTx('t4', { Abort: null }), { AbortTx: { tx_id: 't4' } }]) {
       expect(await send(lateRequest)).toMatchObject({
         status: 'error',
         message: 'The transaction is committed',
