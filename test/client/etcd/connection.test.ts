@@ -193,7 +193,7 @@ describe('a write to an etcd', () => {
 
   test.each([
     ['unavailable', 'etcdserver: request timed out', 'unknown'],
-    ['resourceExhausted', 'etcdserver: mvcc: database space exceeded', 'storage_full'],
+    ['resourceExhausted', 'etcdserver: mvcc: database space exceeded', 'unknown'],
     ['permissionDenied', 'etcdserver: permission denied', 'bad_request'],
     ['invalidArgument', 'etcdserver: request is too large', 'too_large'],
   ] as const)('is not retried after %s, %s', async (code, text, expected) => {
@@ -202,6 +202,16 @@ describe('a write to an etcd', () => {
     });
     await expect((await connectClient(etcd)).set('a', '1')).rejects.toMatchObject({ code: expected });
     expect(etcd.calls).toHaveLength(1);
+  });
+
+  test('names the quota, and has certainly failed only if its lease was refused', async () => {
+    const etcd = await FakeEtcd.open(() => {
+      throw new EtcdError('resourceExhausted', 'etcdserver: mvcc: database space exceeded');
+    });
+    const client = await connectClient(etcd);
+    const message = expect.stringContaining('storage quota');
+    await expect(client.set('a', '1')).rejects.toMatchObject({ code: 'unknown', message });
+    await expect(client.set('a', '1', { ttlMs: 5000 })).rejects.toMatchObject({ code: 'storage_full', message });
   });
 });
 

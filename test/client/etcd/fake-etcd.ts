@@ -18,6 +18,7 @@ const CODECS: Readonly<Record<string, readonly [AnyCodec, AnyCodec]>> = {
   'Cluster/MemberList': [messages.Empty, messages.MembersResponse],
   'Maintenance/Status': [messages.Empty, messages.StatusResponse],
   'KV/Txn': [messages.TxnRequest, messages.TxnResponse],
+  'Lease/LeaseGrant': [messages.LeaseGrantRequest, messages.LeaseGrantResponse],
   'Watch/Watch': [messages.WatchRequest, messages.WatchResponse],
 };
 const RESPONSE_HEADERS = encodeFields([{ name: ':status', value: '200' }]);
