@@ -93,15 +93,15 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
   ['ERR_TLS_CERT_ALTNAME_INVALID', 'its certificate is not valid for this address'],
   ['ERR_SSL_WRONG_VERSION_NUMBER', 'it does not speak TLS'],
   ['ERR_SSL_PACKET_LENGTH_TOO_LONG', 'it does not speak TLS'],
-  ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', CERT_REQUIRED],
 ]);
 
+/**
+ * Finds the name of an alert in an error code. What stands before it depends on the version of OpenSSL, as in
+ * `ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE` and `ERR_SSL_SSL/TLS_ALERT_BAD_CERTIFICATE`.
+ */
+const ALERT_CODE = /^ERR_SSL_.*ALERT_(\w+)$/;
 /** The alerts with which the other end rejects the certificate of this end. */
-const CERTIFICATE_ALERT_CODES: ReadonlySet<unknown> = new Set([
-  'ERR_SSL_TLSV1_ALERT_UNKNOWN_CA',
-  'ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE',
-  'ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED',
-]);
+const CERTIFICATE_ALERTS: ReadonlySet<unknown> = new Set(['UNKNOWN_CA', 'BAD_CERTIFICATE', 'CERTIFICATE_EXPIRED']);
 
 /** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends PermanentError {}
@@ -139,9 +139,12 @@ export function dial(
   return socket;
 }
 
-function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
+/** Replaces an error of OpenSSL with one that names the cause. Other errors are returned as they are. */
+export function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
   const code = getErrorCode(error);
-  if (CERTIFICATE_ALERT_CODES.has(code)) {
+  const alert = ALERT_CODE.exec(String(code))?.[1];
+  if (alert === 'CERTIFICATE_REQUIRED') return new TlsError(CERT_REQUIRED, { cause: error });
+  if (CERTIFICATE_ALERTS.has(alert)) {
     return certificates?.cert === undefined
       ? new TlsError(CERT_REQUIRED, { cause: error })
       : new CertificateAlertError('it rejects the client certificate', { cause: error });
