@@ -9,7 +9,7 @@ import { startCluster } from '../cluster/support.ts';
 import { LONG } from '../support/tags.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
-import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
+import { sendAndReadAll, sendAndReadLines, openRawConnection } from './raw-connection.ts';
 import { startServer } from './start-server.ts';
 
 let service: FakeService;
@@ -52,6 +52,32 @@ async function fetchSamples(port = server.port): Promise<ReadonlyMap<string, num
   }
   return samples;
 }
+
+async function fetchUnderName(port: number, path: string, host: string): Promise<string> {
+  return await sendAndReadAll(port, `GET ${path} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`);
+}
+
+test.each(['localhost', 'LocalHost.:9001', '127.0.0.1:9001', '[::1]:9001', '10.0.0.7'])(
+  'a port on loopback serves /metrics under the name %s',
+  async (host) => {
+    expect(await fetchUnderName(server.port, '/metrics', host)).toMatch(/^HTTP\/1.1 200 /);
+  },
+);
+
+test.each(['page.example:9001', 'localhost.page.example', '127.0.0.1.page.example'])(
+  'a port on loopback serves health checks, but no metrics, under the name %s, which a web page may have',
+  async (host) => {
+    for (const path of ['/metrics', '/metrics?a', 'http://localhost/metrics']) {
+      expect(await fetchUnderName(server.port, path, host)).toMatch(/^HTTP\/1.1 403 .* only under localhost, an IP /s);
+    }
+    expect(await fetchUnderName(server.port, '/livez', host)).toMatch(/^HTTP\/1.1 200 /);
+  },
+);
+
+test('the probe port serves /metrics under any name', async () => {
+  const { probePort = 0 } = await startServer(service, { probes: { host: '127.0.0.1', port: 0 } });
+  expect(await fetchUnderName(probePort, '/metrics', 'kv.example')).toMatch(/^HTTP\/1.1 200 /);
+});
 
 test('/metrics gives the time of the last complete scrub', async () => {
   const beforeSeconds = Math.floor(Date.now() / 1000);
