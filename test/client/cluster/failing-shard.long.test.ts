@@ -64,3 +64,24 @@ test('a full shard that cannot finish a transaction is named, with the remedy', 
   await until(async () => (await catchErrorCode(remote.clear('key/'))) === 'none');
   expect(await remote.scan('key/')).toEqual([]);
 });
+
+test('a watch sees the later writes of a client that began while a shard was down', async () => {
+  const clusters = await startShards();
+  const addresses = clusters.map((cluster) => cluster.node(1).client).join('+');
+  await (await connect(addresses)).close();
+  await at(clusters, 0).node(1).crash();
+  const store = await connect(addresses, { wait: false });
+  closeLater(store);
+  await at(clusters, 0).node(1).restart();
+
+  const changes = store.watch('key/');
+  await Promise.all(KEYS.map((key) => store.set(key, 'first')));
+  await Promise.all(KEYS.map((key) => store.set(key, 'second')));
+
+  const firstValues = new Map<string, string>();
+  for await (const { key, value } of changes) {
+    if (!firstValues.has(String(key))) firstValues.set(String(key), String(value));
+    if (firstValues.size === KEYS.length || firstValues.get(String(key)) === 'second') break;
+  }
+  expect(new Set(firstValues.values())).toEqual(new Set(['first']));
+});

@@ -7,7 +7,7 @@ import type { Operation, Query } from '../../../src/kv/operation.ts';
 import { ModelShard } from './model-shard.ts';
 
 export class VirtualShards {
-  readonly #shards: readonly ModelShard[];
+  readonly #shards: readonly Pick<ModelShard, 'run'>[];
   readonly #getLatencyMs: () => number;
   readonly #timers: { readonly dueMs: number; readonly run: () => void }[] = [];
   #nowMs = 0;
@@ -23,9 +23,12 @@ export class VirtualShards {
     },
   };
 
-  /** @param getLatencyMs returns how long the next request takes */
-  constructor(shardCount: number, getLatencyMs: () => number) {
-    this.#shards = Array.from({ length: shardCount }, () => new ModelShard());
+  /**
+   * @param shards the shards, or the number of model shards to create
+   * @param getLatencyMs returns how long the next request takes
+   */
+  constructor(shards: number | readonly Pick<ModelShard, 'run'>[], getLatencyMs: () => number) {
+    this.#shards = typeof shards === 'number' ? Array.from({ length: shards }, () => new ModelShard()) : shards;
     this.#getLatencyMs = getLatencyMs;
   }
 
