@@ -7,6 +7,7 @@
  * share                     of                 held
  * history              1/4  the unused quota   until the next compaction
  * writes in flight     1/2  the unused quota   until they are applied
+ * ended leases         1/8  the unused quota   until newer ones or the data displace them
  *
  * one large read       1/3  the free heap      while it runs; large reads wait for each other
  * result of an entry   1/5  the headroom       until it is encoded
@@ -15,7 +16,7 @@
  * clients              all  the headroom       until they have read; mostly buffers, which lie outside the heap
  * ```
  *
- * The first two shares fit into the quota together, except for the last MiB in flight. In a full store, a read, a
+ * The first three shares fit into the quota together, except for the last MiB in flight. In a full store, a read, a
  * result and the backlogs can be used up together, and take about two thirds of the headroom. Garbage fits beside any
  * two of them except a read and a result. Nothing prevents that combination, but it needs half of a full store to be
  * replaced during one backup.
@@ -46,6 +47,10 @@ export function computeHistoryBytes(unusedQuotaBytes: number): number {
  */
 export function computeInFlightBytes(unusedQuotaBytes: number): number {
   return Math.max(MIB, unusedQuotaBytes / 2);
+}
+
+export function computeEndedLeaseBytes(unusedQuotaBytes: number): number {
+  return Math.max(0, unusedQuotaBytes / 8);
 }
 
 /** The minimum is enough for a page of keys. */

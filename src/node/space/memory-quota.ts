@@ -17,7 +17,13 @@ import type { Peers } from '../peers/peers.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
 import type { BackPressure } from './back-pressure.ts';
 import { formatMebibytes } from './disk-quota.ts';
-import { computeGarbageBytes, computeHeadroomBytes, computeReadBytes, computeResultKeys } from './heap-shares.ts';
+import {
+  computeEndedLeaseBytes,
+  computeGarbageBytes,
+  computeHeadroomBytes,
+  computeReadBytes,
+  computeResultKeys,
+} from './heap-shares.ts';
 import { QuotaUsage } from './quota-usage.ts';
 
 /** Writes resume when this fraction of the quota is free. */
@@ -87,9 +93,11 @@ export class MemoryQuota {
     const keyBytes = engine.approximateBytes ?? machine.leases.keyBytes;
     const unusedBytes = quotaBytes - machine.leaseAndSessionBytes - keyBytes;
     if (isInMemory) this.spareBytes = unusedBytes;
+    // The ended leases give way to the data, so they never make the store full.
+    machine.leases.ended.limitTo(computeEndedLeaseBytes(unusedBytes));
 
     // A read runs only on this node, but an entry must also fit into the smallest member.
-    const freeHeapBytes = computeHeadroomBytes(options.memoryBytesMax) + unusedBytes;
+    const freeHeapBytes = computeHeadroomBytes(options.memoryBytesMax) + unusedBytes - machine.leases.ended.bytes;
     machine.meter.heldBytesMax = computeReadBytes(freeHeapBytes);
     this.resultKeysMax = computeResultKeys(computeHeadroomBytes(quotaBytes));
     backPressure.updateMemoryBudget(unusedBytes, machine.appliedIndex, raft.log.last.index, raft.isLeader);
