@@ -6,6 +6,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { beforeEach, describe, expect, test } from 'vitest';
+import { CliOutput } from '../../../src/cli/io/output.ts';
+import { run } from '../../../src/cli/main.ts';
 import { type OperationResult, createExpiringPut, createCas } from '../../../src/kv/operation.ts';
 import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { type NodeStatus, type Reply, createErrorReply } from '../../../src/net/protocol.ts';
@@ -14,7 +16,7 @@ import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
 import { startServer } from '../../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../../support/client-timeouts.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
+import { type CommandResult, MemorySink, createFakeContext, runInProcess } from '../fake-context.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -149,6 +151,34 @@ describe('scan', () => {
     expect((await runCommand(['scan', 'u/', '--after', 'u/1', '--keys-only'])).out).toBe('u/2\nu/3\n');
     expect(await runCommand(['scan', '--after', 'u/1', '--watch'])).toMatchObject({ code: 64 });
   });
+
+  test.each([[[]], [['--json']]])('%j stops after 1,000 keys only on a terminal', async (options) => {
+    for (let i = 0; i < 1500; i++) service.data.set(`many/${i}`, Buffer.from(''));
+    const piped = await runCommand(['scan', 'many/', ...options]);
+    expect([piped.out.match(/\n/g)?.length, piped.err]).toEqual([1500, '']);
+    const shown = await runCommand(['scan', 'many/', ...options], { isTty: true });
+    expect([shown.out.match(/\n/g)?.length, shown.err]).toEqual([1000, expect.stringContaining('there are more')]);
+  });
+
+  test.each([[[]], [['--json']]])(
+    '%j writes no further key until a slow reader has taken the last',
+    async (options) => {
+      const sink = new MemorySink();
+      const lineCountsAtDrain: number[] = [];
+      const slowSink = {
+        write: (chunk: string | Uint8Array) => !sink.write(chunk),
+        on: () => undefined,
+        once: (_event: 'drain', listener: () => void) =>
+          setImmediate(() => {
+            lineCountsAtDrain.push(sink.text.split('\n').length - 1);
+            listener();
+          }),
+      };
+      const context = { ...createFakeContext({}), out: new CliOutput(slowSink) };
+      expect(await run(['scan', ...options, '-e', `127.0.0.1:${server.port}`], context)).toBe(0);
+      expect(lineCountsAtDrain).toEqual([1, 2, 3, 4]);
+    },
+  );
 
   test('--json prints one object per line', async () => {
     service.data.set('\u00ff', Buffer.from([0, 255]));

@@ -75,16 +75,28 @@ async function writeMeanwhile({ client }: Store): Promise<void> {
 /**
  * Holds back each query of this process for a lease's remaining time until `beforeQuery` has ended, as a slow link
  * would. Returns the kinds of all queries, and a function that ends the interception.
+ *
+ * @param isLikeEtcd whether to answer like etcd 3.7, which forgets ended leases, and omits leases with `keys_only`
  */
-function interceptLeaseQueries(beforeQuery: () => Promise<unknown>): { kinds: Query['kind'][]; stop: () => void } {
+function interceptLeaseQueries(
+  beforeQuery: () => Promise<unknown>,
+  isLikeEtcd = false,
+): { kinds: Query['kind'][]; stop: () => void } {
   const kinds: Query['kind'][] = [];
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its client below
   const { query } = StoreClient.prototype;
   const spy = vi.spyOn(StoreClient.prototype, 'query');
   spy.mockImplementation(async function (this: StoreClient, request, options) {
     kinds.push(request.kind);
-    if (request.kind === 'leaseTimeToLive') await beforeQuery();
-    return await query.call(this, request, options);
+    if (request.kind === 'leaseTimeToLive') {
+      await beforeQuery();
+      const { kind, id, keys } = request;
+      return await query.call(this, isLikeEtcd ? { kind, id, keys } : request, options);
+    }
+
+    const result = await query.call(this, request, options);
+    if (!isLikeEtcd || request.kind !== 'range' || !request.keysOnly || result.kind !== 'range') return result;
+    return { ...result, keyValues: result.keyValues.map((keyValue) => ({ ...keyValue, lease: 0n })) };
   });
   onTestFinished(() => spy.mockRestore());
   return { kinds, stop: () => spy.mockRestore() };
@@ -167,14 +179,10 @@ describe.each([
       expect(await original.client.getText('set again/0')).toBe('new');
       expect(err).not.toContain('Warning');
 
-      // A second shard is read after the writes. In etcd, the lease of a key outlasts a deletion, or a write without a
-      // lease, and still tells the key's old time.
-      if (from === 'a cluster') {
-        const ttls = parseTtls(lines);
-        expect(lines).not.toContain('"new"');
-        for (const key of DELETED_KEYS) expect(ttls.get(key), key).toBe(1);
-        for (const key of MADE_PERMANENT_KEYS) expect(ttls.get(key), key).toBeUndefined();
-      }
+      // Each key has the value and the time that it had when the command began.
+      const ttls = parseTtls(lines);
+      expect(lines).not.toContain('"new"');
+      for (const key of [...DELETED_KEYS, ...LASTING_KEYS]) expect(ttls.get(key), key).toBeGreaterThan(23 * HOUR_MS);
 
       // It is safe to repeat an import.
       for (let i = 0; i < 2; i++) await runCommand(copy, ['import', '-'], lines);
@@ -183,18 +191,31 @@ describe.each([
     });
   }
 
-  test('writes a key that outruns its attempts without ttlMs, and names it in a warning', async () => {
+  test('gives a key the time of its newest version if the store has forgotten its lease', async () => {
     const store = await startStore('a cluster');
-    for (const key of ['busy', 'calm']) await store.client.set(key, 'old', ONE_DAY);
+    await fill(store);
+    let writing: Promise<void> | undefined;
+    interceptLeaseQueries(() => (writing ??= writeMeanwhile(store)), true);
+    const ttls = parseTtls((await runCommand(store, argv)).out);
 
-    interceptLeaseQueries(() => store.client.set('busy', 'new', ONE_DAY));
-    const { out, err } = await runCommand(store, argv);
+    for (const key of SET_AGAIN_KEYS) expect(ttls.get(key), key).toBeGreaterThan(23 * HOUR_MS);
+    for (const key of MADE_PERMANENT_KEYS) expect(ttls.get(key), key).toBeUndefined();
+    for (const key of DELETED_KEYS) expect(ttls.get(key), key).toBe(1);
+  });
 
-    expect([...parseTtls(out)]).toEqual([
-      ['busy', undefined],
-      ['calm', expect.closeTo(ONE_DAY.ttlMs, -6)],
-    ]);
-    expect(err.match(/^Warning: .*/gm)).toEqual([expect.stringMatching(/"busy" .* without ttlMs/)]);
+  test('reads the time of a key that is set again before every query, and fails if the store cannot tell it', async () => {
+    const store = await startStore('a cluster');
+    const renew = () => store.client.set('busy', '', ONE_DAY);
+    await renew();
+
+    const interception = interceptLeaseQueries(renew);
+    expect(parseTtls((await runCommand(store, argv)).out).get('busy')).toBeGreaterThan(23 * HOUR_MS);
+    interception.stop();
+
+    interceptLeaseQueries(renew, true);
+    const { code, out, err } = await runInProcess([...argv, '-e', store.endpoint]);
+    expect(code).toBe(69);
+    expect(out + err).toMatch(/busy.* is set too often to read its remaining time/);
   });
 
   test('sends one query for each lease if nobody writes', async () => {
@@ -202,7 +223,8 @@ describe.each([
     await fill(store);
     const { kinds } = interceptLeaseQueries(async () => undefined);
     await runCommand(store, argv);
-    expect(kinds).toEqual(['page', ...[...DELETED_KEYS, ...LASTING_KEYS].map(() => 'leaseTimeToLive')]);
+    // The first page shows whether the cluster is a shard.
+    expect(kinds).toEqual(['page', 'page', ...[...DELETED_KEYS, ...LASTING_KEYS].map(() => 'leaseTimeToLive')]);
   });
 });
 

@@ -3,6 +3,7 @@
  * clusters.
  */
 
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
@@ -112,7 +113,11 @@ describe('commands on two clusters', () => {
     const beginTxRequest = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
     expect(await sendLine(a, { BeginTx: beginTxRequest })).toMatchObject({ status: 'ok' });
     const file = join(folder, 'one.jsonl');
-    expect((await runCommand(['export', file], a)).code).toBe(0);
+    // The command line exports no single shard, but version 0.1.0 did.
+    const shardClient = await connect(a);
+    const records = (await shardClient.scan('')).map(({ key, value }) => ({ key: String(key), value: String(value) }));
+    await shardClient.close();
+    writeFileSync(file, records.map((record) => `${JSON.stringify(record)}\n`).join(''));
     const { deleted }: { deleted?: number } = Object(
       JSON.parse((await runCommand(['del', '--prefix', '', '--json'], a)).out),
     );
@@ -128,6 +133,54 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
+  });
+});
+
+const refusal = () => ({
+  code: 64,
+  out: '',
+  err: expect.stringMatching(`${a} is one of 2 shards.*\n.*joined with \\+`),
+});
+
+describe('commands on one of two shards', () => {
+  test('refuse to read or write it as if it were the store', async () => {
+    for (const key of KEYS) await runCommand(['set', key, key]);
+    const file = join(folder, 'half.jsonl');
+    const commands = [
+      ['get', 'k1'],
+      ['set', 'k1', 'new'],
+      ['cas', 'k1', 'k1', 'new'],
+      ['scan'],
+      ['scan', '--watch'],
+      ['export', file],
+      ['import', '-'],
+    ];
+    for (const argv of commands) {
+      for (const endpoint of [a, `etcd://${a}`]) {
+        expect(await runCommand(argv, endpoint, '{"key":"k1","value":"new"}\n'), argv[0]).toEqual(refusal());
+      }
+    }
+    expect(existsSync(file)).toBe(false);
+    expect((await runCommand(['get', 'k1'])).out).toBe('k1');
+  });
+
+  test('delete its own keys, but do not say that the others are missing', async () => {
+    for (const key of KEYS) await runCommand(['set', key, key]);
+    const results = await Promise.all(KEYS.map((key) => runCommand(['del', key], a)));
+    const deletion = { code: 0, out: 'Deleted\n', err: expect.stringContaining('has deleted nothing on the others') };
+    const expected = [deletion, refusal()].flatMap((each) => [each, each, each]);
+    expect(results.toSorted((x, y) => x.code - y.code)).toEqual(expected);
+  });
+
+  test('show its status and members', async () => {
+    await runCommand(['set', 'k1', '']);
+    for (const argv of [['status'], ['member', 'list'], ['snapshot']]) expect((await runCommand(argv, a)).code).toBe(0);
+  });
+
+  test('are not refused after a failed attempt to make the cluster a shard', async () => {
+    await runCommand(['set', 'own', '1'], c);
+    expect((await runCommand(['get', 'own'], `${a}+${c}`)).code).not.toBe(0);
+    expect((await runCommand(['set', 'k1', ''], a)).code).toBe(0);
   });
 });
 
