@@ -1,6 +1,7 @@
 /** Reports when a peer becomes unreachable or reachable again, and explains why a node cannot reach a majority. */
 
 import type { PeerReachability } from '../net/peers/socket.ts';
+import { majority } from '../raft/quorum.ts';
 
 /** A peer is reported only after it has been unreachable for this long. */
 const REPORT_AFTER_MS = 1000;
@@ -39,7 +40,7 @@ export class ReachabilityMonitor {
     const reconnectEvents = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
     );
-    if (!hasLeader) return [...reconnectEvents, ...this.#reportNoMajority(unreachable, nowMs)];
+    if (!hasLeader) return [...reconnectEvents, ...this.#reportNoLeader(unreachable, peers.length + 1, nowMs)];
 
     this.#leaderlessSinceMs = undefined;
     this.#noMajorityReportedMs = -Infinity;
@@ -69,7 +70,11 @@ export class ReachabilityMonitor {
     return reconnectedPeers.map((node) => ({ node, text: 'is reachable' }));
   }
 
-  #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
+  #reportNoLeader(
+    unreachable: readonly PeerReachability[],
+    nodeCount: number,
+    nowMs: number,
+  ): readonly ReachabilityEvent[] {
     this.#leaderlessSinceMs ??= nowMs;
     const isTooEarly =
       nowMs - this.#leaderlessSinceMs < ELECTION_DURATION_MS_MAX ||
@@ -79,6 +84,8 @@ export class ReachabilityMonitor {
     this.#noMajorityReportedMs = nowMs;
     for (const { id } of unreachable) this.#reportedPeers.add(id);
     const reasons = unreachable.map(({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`);
-    return [{ node: this.#ownId, text: `cannot reach a majority: ${reasons.join('; ')}` }];
+    // A majority is not enough for a new store, which waits for all its initial members.
+    const missing = nodeCount - unreachable.length < majority(nodeCount) ? 'a majority' : 'all members';
+    return [{ node: this.#ownId, text: `cannot reach ${missing}: ${reasons.join('; ')}` }];
   }
 }

@@ -6,7 +6,7 @@
 import { StorageError } from '../lib/errors.ts';
 import { contains } from '../lib/key-range.ts';
 import type { LeaderRequest, BootId } from '../net/protocol.ts';
-import type { LogIndex } from '../raft/entry.ts';
+import type { LogIndex, NodeId } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
 export interface SafetyHooks {
@@ -57,6 +57,12 @@ export interface SafetyHooks {
   containsBootId(bootIds: readonly BootId[], recorded: BootId): boolean;
 
   /**
+   * Returns those of the other initial members that must record a node without data before it takes part. A majority is
+   * not enough, because any one of the others may be the last that has the store's data.
+   */
+  listMembersToMeet(otherInitialMembers: readonly NodeId[]): readonly NodeId[];
+
+  /**
    * Returns the time to compare with the expiry of the leader's lease. It must be a time after the value was read, not
    * the start of the turn. The thread may have paused in between, and another leader may have committed a write (thesis
    * §6.4.1).
@@ -85,6 +91,7 @@ export const SAFETY_HOOKS: SafetyHooks = {
     bootIds.some(
       ({ runId, progressCounter }) => runId === recorded.runId && progressCounter >= recorded.progressCounter,
     ) || (bootIds[0]?.bootCount ?? 0) > recorded.bootCount,
+  listMembersToMeet: (otherInitialMembers) => otherInitialMembers,
   getLeaseCheckMs: (_turnStartMs, nowMs) => nowMs(),
   prepareRequest: (request) => request,
   containsNewKey: contains,

@@ -45,7 +45,8 @@ export class WriteStall {
   #findCause(node: StallContext): string | undefined {
     const { raft, machine, backPressure, conditions } = node;
     if (!conditions.allow('work')) return undefined;
-    if (raft.leader === 0) return conditions.allow('awaitLeader') ? 'it knows no leader' : undefined;
+    const expectsLeader = conditions.allow('awaitLeader') && conditions.allow('awaitLeaderLong');
+    if (raft.leader === 0) return expectsLeader ? 'it knows no leader' : undefined;
     if (!raft.isLeader) return undefined;
     if (backPressure.waitsForEngine) return 'its LSM flushes or compactions are behind';
     return raft.log.last.index > machine.appliedIndex ? 'its new entries are not committed' : undefined;

@@ -114,27 +114,21 @@ test('nodes from separate restores of one file refuse each other', async () => {
   expect(await fetchStatusCode(2, '/readyz')).toBe(503);
 });
 
-test('empty nodes serve no keys while a restored member runs, unless they have taken a write', async () => {
+test('empty nodes wait for a restored member, and serve no keys when it runs', async () => {
   const data = await restore('restored', 3);
   for (const id of [2, 3]) rmSync(`${data}/node-${id}`, { recursive: true });
-  for (const id of [2, 3]) startNode(data, id, 3);
-  expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
-  const failedStatus = { code: 1, err: expect.stringContaining('n1 comes from the restore of a backup') };
-
-  const restoredNode = startNode(data, 1, 3);
-  for (const id of [2, 3]) await expect.poll(() => fetchStatusCode(id, '/readyz')).toBe(503);
-  expect(await runAt(2, 'status')).toMatchObject(failedStatus);
-  expect((await runAt(2, 'get', 'x', '--timeout', '500')).err).toContain('serves no keys');
-
-  await restoredNode.stop('SIGKILL');
-  for (const id of [2, 3]) expect(await runAt(id, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
-  expect(await runAt(2, 'status')).toMatchObject({ code: 0 });
-  expect(await runAt(2, 'set', 'x', '1')).toMatchObject({ code: 0 });
+  const emptyNodes = [2, 3].map((id) => startNode(data, id, 3));
+  const waitText = `waits for n1 at ${describeMember(1).address}: `;
+  for (const node of emptyNodes) await node.waitForOutput(new RegExp(`${waitText}.* --join`));
+  expect(await runAt(2, 'status')).toMatchObject({ code: 1, out: expect.stringContaining(waitText) });
+  expect((await runAt(2, 'get', 'x', '--timeout', '3000')).err).toContain(waitText);
+  expect((await runAt(2, 'snapshot', 'save', `${backup}.empty`)).code).not.toBe(0);
 
   startNode(data, 1, 3);
+  const failedStatus = { code: 1, err: expect.stringContaining('n1 comes from the restore of a backup') };
   await expect.poll(() => runAt(2, 'status')).toMatchObject(failedStatus);
-  expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
-  expect(await runAt(2, 'set', 'x', '2')).toMatchObject({ code: 0 });
+  for (const id of [2, 3]) expect(await fetchStatusCode(id, '/readyz')).toBe(503);
+  expect((await runAt(2, 'get', 'x', '--timeout', '500')).err).toContain('comes from the restore of a backup');
 });
 
 test('two voters that differ fail their health checks, until the operator has removed one', async () => {

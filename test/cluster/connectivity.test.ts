@@ -66,3 +66,10 @@ test('ReachabilityMonitor does not mistake an election for a lost majority', () 
     ]),
   ).toEqual(['3 n2 is unreachable at h2:1: connection refused']);
 });
+
+test('ReachabilityMonitor does not blame a missing majority if a new store waits for its last member', () => {
+  const update = [[peer(2), peer(3, 'no answer')], false] as const;
+  expect(collectReports([update, update, update, update])).toEqual([
+    '3 n1 cannot reach all members: n3 at h3:1: no answer',
+  ]);
+});

@@ -136,6 +136,11 @@ const SITUATIONS: Readonly<Record<string, () => Follower>> = {
     const noop = makeEntry({ term: 1, index: 1, kind: 'noop', payload: new Uint8Array(0) });
     return new Follower().append([noop]).deliver(3, { ...createHello(3), restoreId: 'restore' });
   },
+  founding: () => {
+    const follower = new Follower();
+    follower.solo = new SoloNode({ isStoreNew: false });
+    return follower.deliver(2, createHello(2));
+  },
   abstaining: () => new Follower().deliver(2, { ...createHello(2), receiverMembershipIndex: 9 }),
   writeBlocked: () => {
     const follower = startHealthy();

@@ -42,6 +42,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     'accepts-a-wiped-member',
     { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' },
   ],
+  ['begins-a-second-store', { script: 'node/durable-state/empty-majority-begins-no-store', detectedBy: 'expectation' }],
 ]);
 
 describe('mutants of the safety hooks', () => {
@@ -52,9 +53,10 @@ describe('mutants of the safety hooks', () => {
     expect(Object.keys(SAFETY_HOOKS).filter((name) => !mutatedHooks.has(name))).toEqual([]);
   });
 
-  it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
+  it('every mutant has a unique name, breaks no more hooks than it must, and has a script', () => {
     for (const { name, safetyHooks } of SAFETY_HOOK_MUTANTS) {
-      expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
+      // Two hooks keep a wiped member from voting: its peers reject it, and it waits for them.
+      expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(name === 'accepts-a-wiped-member' ? 2 : 1);
     }
     expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...EXPECTED_DETECTIONS.keys()].toSorted());
   });

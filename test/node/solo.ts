@@ -57,6 +57,8 @@ export class SoloNode {
       readonly seed?: number;
       /** The default is nodes 1, 2 and 3. */
       readonly voters?: readonly number[];
+      /** The default is true, so that a test need not play every peer. */
+      readonly isStoreNew?: boolean;
     } = {},
   ) {
     this.fs = options.fs ?? createDisk();
@@ -91,6 +93,7 @@ export class SoloNode {
       {
         id: 1,
         voters: options.voters ?? [1, 2, 3],
+        isStoreNew: options.isStoreNew ?? true,
         cluster: options.cluster ?? 'test',
         dataDirectoryId: options.dataDirectoryId ?? 'one',
         directory: DIRECTORY,

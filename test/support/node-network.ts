@@ -51,6 +51,7 @@ const DEFAULT_QUALITY: LinkQuality = {
 const SPARE_NODES = 4;
 const DEFAULT_SETTINGS: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
   cluster: 'simulation',
+  isStoreNew: true,
   requestTimeoutMs: 2000,
   snapshotEntries: 100_000,
   trailingEntries: 10_000,

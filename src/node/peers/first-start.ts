@@ -1,14 +1,27 @@
 /**
- * Decides who asks for votes first when a cluster starts for the first time.
+ * Decides when a node without data takes part in Raft, and who asks for votes first. See "A first start" in
+ * ../README.md.
  *
- * The nodes of a new cluster start and dial each other at the same time. On a busy machine, all their election timers
- * run out before any connection exists. The randomized timeouts (§5.2) then separate nobody: if all nodes asked as soon
- * as they were connected, they would split the vote. So they take turns, in the order of their ids. This only delays a
- * node's own candidacy, and therefore cannot affect safety.
+ * Such a node cannot tell a first start from the loss of its disk. If a majority of empty nodes elected a leader, they
+ * could begin a second store beside the one whose data a stopped member still has. So an initial member with neither a
+ * term nor a log handles no message of Raft until every other initial member has recorded its directory. A member of
+ * an existing store would not do that, because it has recorded the node's former directory.
  */
 
+import type { EnvelopeOf } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
+import type { Message } from '../../raft/messages.ts';
+import { majority } from '../../raft/quorum.ts';
+import type { Raft } from '../../raft/raft.ts';
+import type { Conditions } from '../conditions.ts';
+import type { NodeOptions } from '../env.ts';
+import type { EventSink } from '../events.ts';
+import type { SafetyHooks } from '../safety-hooks.ts';
+import type { Handshakes } from './handshakes.ts';
+import type { PeerStore } from './peer-store.ts';
 
+/** A shorter wait is not logged, because nodes that are started together need about this long to meet. */
+const WAIT_NOTICE_MS = 1000;
 /**
  * A node that is connected to nobody waits this long. If it asked at once, its request could be on its way just when
  * the connections come up, and would be out of turn. Later it asks anyway, so that its log shows the lack of a
@@ -22,7 +35,201 @@ const CONNECTED_FIRST_MEMBER_WAIT_MS = 1000;
 /** Each member waits this much longer than the one with the next lower id, which is time enough for an election. */
 const TURN_MS = 200;
 
-export class FirstElectionOrder {
+interface FirstStartContext extends EventSink {
+  readonly options: Pick<
+    NodeOptions,
+    'id' | 'addresses' | 'memberAddressPolicy' | 'isStoreNew' | 'shouldCampaignOnBootstrap' | 'soleVoterWaitMs'
+  >;
+  readonly raft: Pick<Raft, 'log' | 'term' | 'leader' | 'isOnlyVoter' | 'step'>;
+  readonly peerStore: Pick<PeerStore, 'initialMembers'>;
+  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isHandshakeComplete'>;
+  readonly conditions: Conditions;
+  readonly safetyHooks: Pick<SafetyHooks, 'listMembersToMeet'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
+export class FirstStart {
+  readonly #node: FirstStartContext;
+  /** The initial members that must record this node before it takes part. The list is empty if it need not wait. */
+  #membersToMeet: readonly NodeId[];
+  /** The members that have recorded this node since its start, each with the directory that holds the record. */
+  readonly #confirmations: Map<NodeId, string> = new Map();
+  /** A member whose wait has ended a moment earlier asks only once, and would otherwise lose an election timeout. */
+  #heldPreVote: Message | undefined;
+  #noticeAtMs: number;
+  #loggedText: string | undefined;
+  readonly #order: FirstElectionOrder;
+  /** Whether this node has yet to start the first election of a new cluster. */
+  #isBootstrapping: boolean;
+  /** The node starts no election before this time (see {@link NodeOptions.soleVoterWaitMs}). */
+  #soleVoterWaitUntilMs: number;
+
+  constructor(node: FirstStartContext) {
+    const { options, raft, safetyHooks, nowMs } = node;
+    const { initialMembers } = node.peerStore;
+    this.#node = node;
+
+    // A node that repairs itself has an empty log too, but it has kept its term.
+    const isLogEmpty = raft.log.last.index === 0;
+    const mustWait =
+      isLogEmpty && raft.term === 0 && initialMembers.includes(options.id) && options.isStoreNew !== true;
+    const otherMembers = initialMembers.filter((id) => id !== options.id);
+    this.#membersToMeet = mustWait ? safetyHooks.listMembersToMeet(otherMembers) : [];
+    this.#noticeAtMs = nowMs + WAIT_NOTICE_MS;
+
+    const orderedMembers = options.shouldCampaignOnBootstrap === true ? initialMembers : [];
+    this.#order = new FirstElectionOrder(options.id, orderedMembers, nowMs);
+    this.#isBootstrapping = this.#order.isFirst;
+
+    const waitMs = isLogEmpty && raft.log.config.voters.length === 1 ? (options.soleVoterWaitMs ?? 0) : 0;
+    this.#soleVoterWaitUntilMs = nowMs + waitMs;
+    if (waitMs > 0) {
+      const text = `is new and has no peers: in ${waitMs} ms it forms a store of its own, unless one of its former members contacts it`;
+      node.logEvent('notice', 'founding', text);
+    }
+  }
+
+  /**
+   * Whether this node may replace its record of a peer's directory. Without a term it has relied on no peer yet, and it
+   * then waits for the new directory to confirm it, just as it would after a restart.
+   */
+  get mayReplaceRecords(): boolean {
+    return this.#membersToMeet.length > 0 && this.#node.raft.term === 0;
+  }
+
+  /** Whether this node waits for other initial members. */
+  get isWaiting(): boolean {
+    return this.mayReplaceRecords && this.#membersToMeet.some((id) => !this.#confirmations.has(id));
+  }
+
+  /** The time at which the wait is logged. */
+  get deadlineMs(): number {
+    return this.isWaiting ? this.#noticeAtMs : Infinity;
+  }
+
+  /** The election timer does not fire before this time. */
+  get noElectionUntilMs(): number {
+    // The first leader's first entry ends the turns, so that they delay no later election.
+    const ownTurnMs = this.#node.raft.log.last.index === 0 ? this.#order.waitUntilMs : -Infinity;
+    return Math.max(this.#soleVoterWaitUntilMs, ownTurnMs);
+  }
+
+  /** The sentence for the status. A node that is refused, or has met a restored member, has better advice already. */
+  get problem(): string | undefined {
+    const text = this.#describeWait();
+    return text === undefined ? undefined : `It ${text}`;
+  }
+
+  #describeWait(): string | undefined {
+    const { options, conditions } = this.#node;
+    if (!this.isWaiting || conditions.has('rejected') || conditions.has('emptyStore')) return undefined;
+
+    const awaitedIds = this.#membersToMeet.filter((id) => !this.#confirmations.has(id));
+    const names = awaitedIds.map((id) => {
+      const address = options.addresses?.get(id);
+      return address === undefined ? `n${id}` : `n${id} at ${address}`;
+    });
+    const startRemedy = `Start ${names.length === 1 ? 'that node' : 'them'}`;
+    const lossRemedy =
+      options.memberAddressPolicy === 'needed'
+        ? 'start it with --join, as "New disk" in the guide "Operate a store" says'
+        : 'replace it';
+    const reason = 'a new store begins only when all its first members have met';
+    return `has no data, and waits for ${names.join(', ')}: ${reason}. ${startRemedy}; or, if this node has lost its data, ${lossRemedy}`;
+  }
+
+  /** A rejected sole voter must not elect itself before a reconnected peer has had time to reject it again. */
+  onConnected(nowMs: number): void {
+    const { raft, conditions, options } = this.#node;
+    if (!conditions.has('rejected') || !raft.isOnlyVoter) return;
+    this.#soleVoterWaitUntilMs = nowMs + (options.soleVoterWaitMs ?? 0);
+  }
+
+  /** Handles a hello that this node has accepted. */
+  onHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
+    if (!this.mayReplaceRecords) return;
+    // A member that comes back on another directory has lost its record of this node.
+    if (this.#confirmations.get(from) !== hello.dataDirectoryId) this.#confirmations.delete(from);
+    if (!this.#node.handshakes.isHandshakeComplete(from)) return;
+
+    // A node that was added again is a new member, and abstains until it has the log (raft/abstention.ts).
+    if (hello.isReceiverAdded) this.#membersToMeet = [];
+
+    // A peer accepts non-members too, but it records the directory only of a member.
+    const isRecorded = hello.receiverMembershipIndex === 0 && hello.isReceiverStranger !== true;
+    if (isRecorded) this.#confirmations.set(from, hello.dataDirectoryId);
+
+    if (this.isWaiting || this.#loggedText === undefined) return;
+    this.#loggedText = undefined;
+    this.#node.logEvent('notice', 'founding', isRecorded ? 'has met all first members' : 'was added again');
+  }
+
+  /** Drops a message that arrives during the wait. Only the last request for a pre-vote is kept for afterwards. */
+  dropOrHold(message: Message): void {
+    if (message.kind === 'vote' && message.isPreVote) this.#heldPreVote = message;
+  }
+
+  /** Returns the request that {@link dropOrHold} has kept, once the wait is over. */
+  takeHeldPreVote(): Message | undefined {
+    if (this.isWaiting) return undefined;
+    const message = this.#heldPreVote;
+    this.#heldPreVote = undefined;
+    return message;
+  }
+
+  /**
+   * The first election of a new cluster overlaps with the dialling, and each new connection loses the messages in
+   * flight. So a candidate asks the peer again, if it is this node's turn.
+   */
+  onHandshakeComplete(peer: NodeId): void {
+    const { raft, options, nowMs } = this.#node;
+    if (options.shouldCampaignOnBootstrap !== true || raft.log.last.index > 0) return;
+    this.#order.onConnected(peer, nowMs);
+    if (nowMs >= this.#order.waitUntilMs && !this.isWaiting) raft.step(nowMs, { kind: 'reconnected', peer });
+  }
+
+  /** Call this method in every turn, after the peers' messages. */
+  advance(): void {
+    if (this.isWaiting) this.#logWait();
+    else if (this.#isBootstrapping) this.#startFirstElection();
+  }
+
+  /** Logs the awaited members whenever they change. */
+  #logWait(): void {
+    if (this.#noticeAtMs !== Infinity && this.#node.nowMs < this.#noticeAtMs) return;
+    this.#noticeAtMs = Infinity;
+
+    const text = this.#describeWait();
+    if (text === undefined || text === this.#loggedText) return;
+    this.#loggedText = text;
+    this.#node.logEvent('notice', 'founding', text);
+  }
+
+  /**
+   * Starts an election at once in a new cluster, where there is no leader to disturb. The pre-vote takes place as
+   * usual.
+   */
+  #startFirstElection(): void {
+    const { raft, handshakes, conditions, nowMs } = this.#node;
+    if (nowMs < this.#soleVoterWaitUntilMs || !conditions.allow('campaign')) return;
+
+    const isNewCluster = raft.term === 0 && raft.leader === 0 && raft.log.last.index === 0;
+    const connectedCount = handshakes.handshakenPeers.length + 1;
+    if (isNewCluster && connectedCount < majority(raft.log.config.voters.length)) return;
+
+    this.#isBootstrapping = false;
+    if (isNewCluster) raft.step(nowMs, { kind: 'campaign' });
+  }
+}
+
+/**
+ * The nodes of a new cluster start and dial each other at the same time. On a busy machine, all their election timers
+ * run out before any connection exists. The randomized timeouts (§5.2) then separate nobody: if all nodes asked as soon
+ * as they were connected, they would split the vote. So they take turns, in the order of their ids. This only delays a
+ * node's own candidacy, and therefore cannot affect safety.
+ */
+class FirstElectionOrder {
   /** The ids of the initial members, in ascending order. */
   readonly #members: readonly NodeId[];
   /** The number of initial members that come before this node, or -1 if it is none of them. */

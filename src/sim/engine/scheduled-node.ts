@@ -55,6 +55,8 @@ export class ScheduledNode {
   readonly random: Random;
   /** Whether the node joined later with an empty data directory, instead of being an initial member. */
   joinedLater = false;
+  /** Whether the node has lost the directory with which the run began. */
+  wasWiped = false;
   readonly clock: NodeClock = new NodeClock();
   /** The boot id, which counts the node's starts. */
   bootId = 0;

@@ -72,7 +72,13 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'accepts-a-wiped-member',
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
-    { isSameDirectory: () => true },
+    { isSameDirectory: () => true, listMembersToMeet: () => [] },
+  ),
+  // This store once had this bug.
+  defineMutant(
+    'begins-a-second-store',
+    'A majority of nodes without data elects a leader, although a member that is down may have the data of the store.',
+    { listMembersToMeet: () => [] },
   ),
   // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide
   // forbids both.

@@ -75,10 +75,10 @@ describe('node --secret', () => {
       (await runInProcess(['status', '-e', clients[i] ?? ''])).out;
     try {
       await Promise.all(nodes.map((each) => each.waitForOutput(/for nodes/)));
-      expect(await runInProcess(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
       await until('both sides report the different secret', async () => {
         const [first, third] = [await readStatusOutput(0), await readStatusOutput(2)];
         return (
+          /^n1\b.*: It has no data, and waits for n3 at /m.test(first) &&
           /^n1\b.*: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(first) &&
           /^n1\b.*: It cannot reach n3 at .*: it has another secret$/m.test(first) &&
           /^n3: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(third) &&

@@ -65,8 +65,7 @@ test('a class checks its network, corrects its mistakes, and closes lids', requi
 
   const projector = startOn(folder, 0, readCommand('projector', 0, 0));
   const nodes = [1, 2, 3].map((laptop) => startNode(laptop));
-  await writeKey(1);
-  await expectKey(1, 2);
+  await projector.waitForOutput(/waits for n4 at \S+\.4:8001, n5 at/);
 
   // Two laptops have addresses that are not on the board. Both take the id 6, and keep displacing each other.
   const strayNodes = [6, 7].map((laptop) => startNode(laptop));
@@ -83,6 +82,7 @@ test('a class checks its network, corrects its mistakes, and closes lids', requi
     startNode(4, (line) => line.replace('round1', 'round1b')),
     startNode(5),
   );
+  await writeKey(1);
   await expectKey(1, 4);
   await expectKey(1, 5);
 

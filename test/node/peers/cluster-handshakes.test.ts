@@ -9,7 +9,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, createHello } from '../solo.ts';
-import { STARTS, changeMembers, listProblems, restartFromSnapshots } from './restored-cluster.ts';
+import { STARTS, WITHOUT_WAIT, changeMembers, listProblems, restartFromSnapshots } from './restored-cluster.ts';
 
 describe('a node after a handshake', () => {
   // The peers report the log index at which this node was removed, or 0 if they know of no removal.
@@ -108,7 +108,7 @@ const WRITE = createWriteRequest(createPut('a', '1'));
 
 /** Lets n1 and n2 lose their directories and elect a leader, while n3 is down with the log. */
 function startEmptyMajority(hasSnapshot: boolean): NodeNetwork {
-  const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1, safetyHooks: WITHOUT_WAIT });
   cluster.runUntilElected();
   cluster.stopChecking();
   cluster.crash(3);

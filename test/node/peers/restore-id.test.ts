@@ -12,6 +12,7 @@ import { LONG } from '../../support/tags.ts';
 import {
   BACKUP,
   STARTS,
+  WITHOUT_WAIT,
   changeMembers,
   isReady,
   listProblems,
@@ -37,7 +38,7 @@ function startThirdNodeLate(
   hasSnapshot: boolean,
   request: Request = WRITE,
 ): NodeNetwork {
-  const cluster = prepareRestoredNodes(restores);
+  const cluster = prepareRestoredNodes(restores, WITHOUT_WAIT);
   for (const id of [1, 2]) cluster.start(id);
   cluster.run(cluster.nowMs + 4000);
   expect(cluster.submitAndWait(1, request).kind).not.toBe('error');

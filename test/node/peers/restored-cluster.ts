@@ -3,6 +3,7 @@
 import { expect } from 'vitest';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';
+import { SAFETY_HOOKS, type SafetyHooks } from '../../../src/node/safety-hooks.ts';
 import type { NodeId } from '../../../src/raft/entry.ts';
 import type { MemberChange } from '../../../src/raft/membership.ts';
 import { SERVER_TIMING } from '../../../src/raft/settings.ts';
@@ -31,9 +32,15 @@ export function restoreNode(fs: CrashFileSystem, nodeId: NodeId, nodeCount: numb
   runToEnd(work);
 }
 
+/** Lets a majority of empty nodes begin a store, as version 0.1.0 did. Such a store may still be running. */
+export const WITHOUT_WAIT: SafetyHooks = { ...SAFETY_HOOKS, listMembersToMeet: () => [] };
+
 /** Creates a stopped node for each element of `restores`: the number of its restore, or undefined for an empty disk. */
-export function prepareRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
-  const cluster = new NodeNetwork({ nodes: restores.length, seed: 1, raft: TIMING });
+export function prepareRestoredNodes(
+  restores: readonly (number | undefined)[],
+  safetyHooks: SafetyHooks = SAFETY_HOOKS,
+): NodeNetwork {
+  const cluster = new NodeNetwork({ nodes: restores.length, seed: 1, raft: TIMING, safetyHooks });
   for (const [i, restoreNumber] of restores.entries()) {
     cluster.wipe(i + 1);
     if (restoreNumber !== undefined) restoreNode(cluster.host(i + 1).fs, i + 1, restores.length, restoreNumber);

@@ -269,7 +269,7 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   node.call({
     kind: 'start',
-    settings: { ...SETTINGS, voters: [1, 2, 3], mutantName },
+    settings: { ...SETTINGS, voters: [1, 2, 3], isStoreNew: true, mutantName },
     bootId: 1,
     nowMs: 0,
     clockRate: 1,
