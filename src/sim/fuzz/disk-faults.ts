@@ -220,13 +220,10 @@ export class DiskFaults {
   }
 
   #tryMarkDamaged(id: NodeId, kind: 'lost' | 'corrupt'): boolean {
-    const { nodeSettings, hasWarmUp, mayDamageMajority } = this.#target.plan;
+    const { nodeSettings, mayDamageMajority } = this.#target.plan;
     const minority = Math.floor((nodeSettings.voters.length - 1) / 2);
     const isOverBudget = this.damagedNodes.size >= Math.max(minority, mayDamageMajority ? 1 : 0);
-    // Without a warm-up phase, the nodes may not have exchanged handshakes yet. Peers would then not notice that a node
-    // has lost its data directory.
-    const wouldGoUnnoticed = kind === 'lost' && !hasWarmUp;
-    if (isOverBudget || wouldGoUnnoticed || this.damagedNodes.has(id)) return false;
+    if (isOverBudget || this.damagedNodes.has(id)) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
     this.#damageKind = kind;
     this.damagedNodes.add(id);

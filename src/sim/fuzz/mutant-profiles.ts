@@ -9,6 +9,7 @@ import type { ProfileName } from './report.ts';
 const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
   ['accepts-a-wiped-member', ['full', 'disk']],
+  ['begins-a-second-store', ['membership']],
   ['applies-retries-twice', ['full']],
   ['forgets-a-new-key', ['full']],
   ['checks-the-lease-with-stale-time', ['lease']],
