@@ -93,7 +93,7 @@ async function foundNewCluster(context: ResetContext, survivors: readonly NodeSt
     refuseReset(`after the wipe of ${names.join(' ')}, no majority of the voters has its data`);
   }
 
-  // A node that has run since its wipe would reject the nodes that were wiped later.
+  // Nodes that were all wiped and restarted have begun a store, and would reject one that was wiped once more.
   await Promise.all(cluster.nodes.map((node) => node.wipe()));
   await Promise.all(cluster.nodes.map((node) => node.restart()));
 

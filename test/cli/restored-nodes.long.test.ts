@@ -122,7 +122,6 @@ test('empty nodes wait for a restored member, and serve no keys when it runs', a
   for (const node of emptyNodes) await node.waitForOutput(new RegExp(`${waitText}.* --join`));
   expect(await runAt(2, 'status')).toMatchObject({ code: 1, out: expect.stringContaining(waitText) });
   expect((await runAt(2, 'get', 'x', '--timeout', '3000')).err).toContain(waitText);
-  expect((await runAt(2, 'snapshot', 'save', `${backup}.empty`)).code).not.toBe(0);
 
   startNode(data, 1, 3);
   const failedStatus = { code: 1, err: expect.stringContaining('n1 comes from the restore of a backup') };

@@ -106,6 +106,11 @@ test('a class checks its network, corrects its mistakes, and closes lids', requi
 
   for (const node of nodes) node.child.kill('SIGCONT');
   await expectKey(writer, leader.id);
+
+  // Once all five have met, the first of three stopped nodes that returns makes a majority.
+  await Promise.all(nodes.slice(0, 3).map((node) => node.stop('SIGINT')));
+  startNode(1);
+  await writeKey(5);
 });
 
 test('the fallback runs five nodes on one machine', async () => {
