@@ -397,6 +397,11 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
     const wait = { timeout: 60_000, interval: 250 };
     await expect.poll(async () => (await run('status')).out.match(/, disputed/g), wait).toHaveLength(2);
 
+    // `etcdctl endpoint hashkv --cluster` begins with this call.
+    const request = { method: 'POST', body: '{"linearizable":true}' };
+    const response = await fetch(`http://${storeAddress}/v3/cluster/member/list`, request);
+    expect(await response.json()).toMatchObject({ members: [{ name: 'n1' }, { name: 'n2' }] });
+
     await runShell(readBlock('dispute-backup') + readBlock('dispute-remove'));
     expect(await readData(storeAddress)).toEqual(data);
     expect(await readBackupData('node-1.db')).toEqual(data);
