@@ -3,7 +3,7 @@
  */
 
 import { expect, test } from 'vitest';
-import { createDelete, createPut, createTxn, createRangeQuery } from '../../../src/kv/operation.ts';
+import { type Operation, createDelete, createPut, createTxn, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
@@ -171,4 +171,24 @@ test('the reads of a write transaction return only as many keys as a small heap 
   for (const options of [{ countOnly: true }, { limit: 1, sortTarget: 'createRevision' }] as const) {
     expect(putAndRead(120, { ...read, ...options })).toMatchObject({ result: { succeeded: true } });
   }
+});
+
+test('the ended leases take only a share of the unused quota, and give way to data', () => {
+  const network = new NodeNetwork({ nodes: 1, seed: 1, memoryBytesMax: MIB / 2 });
+  network.runUntilElected();
+  const write = (operation: Operation): Reply => network.submitAndWait(1, createWriteRequest(operation));
+  const isRemembered = (id: bigint): boolean => {
+    const query = { kind: 'leaseTimeToLive', id, keys: false, includesEnded: true } as const;
+    const reply = network.submitAndWait(1, { kind: 'query', query });
+    return reply.kind === 'read' && reply.result.kind === 'leaseTimeToLive' && reply.result.lease !== undefined;
+  };
+
+  for (let id = 1n; id <= 200n; id++) {
+    write({ kind: 'leaseGrant', id, ttlSeconds: 60 });
+    write({ kind: 'leaseRevoke', id });
+  }
+  expect([1n, 130n, 200n].map(isRemembered)).toEqual([false, true, true]);
+
+  expect(write(createPut('data', 'v'.repeat(400_000)))).toMatchObject({ kind: 'done' });
+  expect(isRemembered(130n)).toBe(false);
 });
