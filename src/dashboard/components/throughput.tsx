@@ -15,7 +15,7 @@ export function ThroughputChart({ dashboard, width }: FixedWidthProps): ReactNod
   const barCount = width - 4;
   const lines = drawBars(throughput.slice(-barCount), CHART_ROWS - 2);
   const loadText = ` · load ${summary.loadRate === 0 ? 'off' : `${summary.loadRate}/s`}`;
-  const note = `${formatRate(dashboard)} writes/s${summary.isRemote === true ? '' : loadText}`;
+  const note = `${formatRate(dashboard)} ${formatUnit(dashboard)}${summary.isRemote === true ? '' : loadText}`;
   return (
     <Panel title="Throughput" note={note} width={width}>
       <Lines lines={lines.map((bars) => bars.padStart(barCount))} tone="good" />
@@ -28,7 +28,7 @@ export function Sparkline({ dashboard, width }: FixedWidthProps): ReactNode {
   return (
     <Span>
       <Span bold>{formatRate(dashboard)}</Span>
-      <Muted> writes/s </Muted>
+      <Muted> {formatUnit(dashboard)} </Muted>
       <Span tone="good">{drawBars(dashboard.throughput.slice(-width), 1)}</Span>
     </Span>
   );
@@ -37,6 +37,10 @@ export function Sparkline({ dashboard, width }: FixedWidthProps): ReactNode {
 /** A cluster of the dashboard's own begins without writes, whereas the rate of a remote one must be measured. */
 function formatRate({ throughput, summary }: DashboardState): string {
   return String(throughput.at(-1) ?? (summary.isRemote === true ? '?' : 0));
+}
+
+function formatUnit({ throughput }: DashboardState): string {
+  return throughput.at(-1) === 1 ? 'write/s' : 'writes/s';
 }
 
 function drawBars(rates: readonly number[], rowCount: number): readonly string[] {

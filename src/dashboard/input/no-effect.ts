@@ -4,6 +4,7 @@
  */
 
 import type { ClusterView } from '../../cluster/view.ts';
+import { formatCount } from '../../lib/units.ts';
 import type { Action } from '../../script/action.ts';
 import { findNode } from '../queries.ts';
 import { summarizeNodes } from '../state/dashboard-state.ts';
@@ -48,7 +49,7 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   if (action.kind === 'partition' && isPartitionInPlace(action, view)) return 'the nodes are already grouped like this';
 
   if (action.kind === 'workload' && (action.isOn ? action.rate : 0) === loadRate) {
-    return `the load is already ${loadRate} writes/s`;
+    return `the load is already ${formatCount(loadRate, 'write')}/s`;
   }
   return action.kind === 'link' ? explainLinkFault(action, view) : undefined;
 }
