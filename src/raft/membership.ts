@@ -206,7 +206,14 @@ export function describeConfig(config: Config): string {
   return parts.join(' ');
 }
 
-function formatNodeIds(ids: readonly NodeId[]): string {
+/** Names the entry at `index` that holds a configuration, as in §6: `add n4`, `C-old,new` or `C-new`. */
+export function nameConfigEntry(config: Config, index: LogIndex): string {
+  if (isJoint(config)) return 'C-old,new';
+  const learner = config.learners.find((id) => config.addedAtIndex.get(id) === index);
+  return learner === undefined ? 'C-new' : `add n${learner}`;
+}
+
+export function formatNodeIds(ids: readonly NodeId[]): string {
   return ids.map((id) => `n${id}`).join(' ');
 }
 
