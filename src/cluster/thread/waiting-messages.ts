@@ -8,7 +8,7 @@ import type { LinkFaultTable } from '../../net/faults/faults.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { RecordedMessage } from '../arrivals.ts';
 import type { SharedClock } from '../shared-clock.ts';
-import { type MessageRecorder, hasRow, outlineMessage } from './message-recorder.ts';
+import { type MessageRecorder, hasRow, mustWait, outlineMessage } from './message-recorder.ts';
 
 /**
  * Further messages are dropped, as any network may do. A leader has at most half as many under way to one follower, so
@@ -19,6 +19,7 @@ const WAITING_MAX = 512;
 interface WaitingMessage {
   readonly envelope: Envelope;
   readonly outline: RecordedMessage;
+  readonly isDrawn: boolean;
   /** The `stepCount` of the clock, and the loss rate of the link, when the message began to wait. */
   readonly stepCount: number;
   readonly loss: number;
@@ -46,7 +47,7 @@ export class WaitingMessages {
     return this.#messages.length;
   }
 
-  /** In a pause, keeps the envelopes that get a row, and stops the clock for them. Returns the other envelopes. */
+  /** In a pause, keeps the envelopes that must wait, and stops the clock for them. Returns the other envelopes. */
   hold(from: number, envelopes: readonly Envelope[]): readonly Envelope[] {
     const { self, clock, recorder, links, getTerm } = this.#options;
     if (clock.state === 'running') {
@@ -56,13 +57,14 @@ export class WaitingMessages {
     }
 
     const term = getTerm();
-    const heldEnvelopes = envelopes.filter((envelope) => hasRow(envelope, term));
+    const heldEnvelopes = envelopes.filter((envelope) => mustWait(envelope, term));
     if (heldEnvelopes.length === 0) return envelopes;
     clock.stopAdvancing();
 
     const newMessages = heldEnvelopes.slice(0, WAITING_MAX - this.count).map((envelope) => ({
       envelope,
       outline: outlineMessage({ from, to: self, hasWaited: true }, envelope),
+      isDrawn: hasRow(envelope, term),
       stepCount: clock.stepCount,
       loss: links.getLoss(from, self),
     }));
@@ -79,9 +81,11 @@ export class WaitingMessages {
     const dueMessages = this.#messages.filter((message) => message.stepCount < stepCount);
     const arrivingMessages = dueMessages.filter((message) => !this.#isLost(message));
 
-    const outlines = dueMessages.map((message): RecordedMessage =>
-      arrivingMessages.includes(message) ? message.outline : { ...message.outline, isLost: true },
-    );
+    const outlines = dueMessages
+      .filter(({ isDrawn }) => isDrawn)
+      .map((message): RecordedMessage =>
+        arrivingMessages.includes(message) ? message.outline : { ...message.outline, isLost: true },
+      );
     this.#replace(this.#messages.slice(dueMessages.length), outlines);
     for (const { outline, envelope } of arrivingMessages) deliver(outline.from, [envelope]);
   }
@@ -101,7 +105,7 @@ export class WaitingMessages {
   #replace(messages: readonly WaitingMessage[], releasedMessages: readonly RecordedMessage[] = []): void {
     const { recorder, getTerm } = this.#options;
     this.#messages = messages;
-    const waitingMessages = messages.map(({ outline }) => outline);
+    const waitingMessages = messages.filter(({ isDrawn }) => isDrawn).map(({ outline }) => outline);
     recorder.recordWaiting(waitingMessages, releasedMessages, getTerm());
   }
 }
