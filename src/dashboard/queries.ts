@@ -1,11 +1,15 @@
 /** Queries on the view of a cluster that both the panels and the tour use. */
 
 import { join } from 'node:path';
+import { findConfigInUse } from '../cluster/cluster-view.ts';
 import type { ClusterView, NodeView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
 import { hasStopped, isLearner } from '../net/protocol.ts';
 import { shortenForDisplay } from '../node/requests/keyspace-reader.ts';
+import type { Quorums } from '../raft/membership.ts';
 import type { LogPosition } from '../raft/messages.ts';
+import { isMajority } from '../raft/quorum.ts';
+import { type UsableNode, canReachQuorum, isLinkCut } from './majorities.ts';
 
 /** Returns undefined for a node that was removed, and for the id 0. */
 export function findNode(view: ClusterView, id: number): NodeView | undefined {
@@ -31,11 +35,23 @@ export function isFollowingLeader(view: ClusterView, { id, state, status }: Node
 }
 
 /** A node that reports `full` without a full disk is only above its quota, and still votes and appends. */
-export function canWriteLog({ status, hardware }: NodeView): boolean {
+function canWriteLog({ status, hardware }: NodeView): boolean {
   return !hasStopped(status?.storage) && status?.storage !== 'exhausted' && hardware.disk !== 'full';
 }
 
-/** Whether a node is a voter, which during joint consensus includes the voters of both configurations. */
+/** Returns the voters of the configuration that a node uses. Until the first status arrives, all nodes count. */
+export function findQuorums(view: ClusterView, node: NodeView): Quorums {
+  const { voters = view.nodes.map(({ id }) => id), outgoing = [] } = findConfigInUse(view, node) ?? {};
+  return outgoing.length === 0 ? [voters] : [outgoing, voters];
+}
+
+export function listUsableNodes(view: ClusterView): readonly UsableNode[] {
+  return view.nodes
+    .filter((node) => node.state === 'running' && node.status?.local.isRefused !== true && canWriteLog(node))
+    .map((node) => ({ id: node.id, quorums: findQuorums(view, node) }));
+}
+
+/** Whether a node votes in the committed configuration, which during joint consensus includes C-old and C-new. */
 export function isVoter({ memberRole }: Pick<NodeView, 'memberRole'>): boolean {
   return memberRole !== 'none' && !isLearner(memberRole);
 }
@@ -47,17 +63,29 @@ export function listWaitingReads({ state, status }: NodeView, key: string): read
   return reads.filter((read) => read.key === displayedKey).map(({ id }) => id);
 }
 
-/** Says what an unconfirmed read at this node waits for, as in `waits for a majority: n1 knows no leader`. */
-export function describeReadWait({ id, status }: NodeView): string {
+/**
+ * Says what an unconfirmed read at this node waits for. A follower asks its leader for a read index, and only then does
+ * that leader need a majority (thesis §6.4).
+ */
+export function describeReadWait(view: ClusterView, { id, status }: NodeView): string {
   const leader = status?.raft.leader ?? 0;
-  return `waits for a majority: ${leader === 0 ? `n${id} knows no leader` : `n${leader} must confirm that it still leads`}`;
+  if (leader === 0) return `waits for a leader: n${id} knows none`;
+
+  const majorityText = `waits for a majority: n${leader} must confirm that it still leads`;
+  if (leader === id) return majorityText;
+
+  const state = findNode(view, leader)?.state ?? 'stopped';
+  if (state !== 'running') return `waits for the leader: n${id} asks n${leader}, which is ${state}`;
+  if (isLinkCut(view.links, id, leader)) return `waits for the leader: n${id} is cut off from n${leader}`;
+  const canConfirm = canReachQuorum(leader, listUsableNodes(view), view.links);
+  return canConfirm ? `waits for the leader: n${id} has asked n${leader} for a read index` : majorityText;
 }
 
-/** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
-export function isInMinority({ nodes, quorum }: ClusterView, { isIsolated, group }: NodeView): boolean {
-  const voters = nodes.filter(isVoter);
-  const isPartitioned = nodes.some((other) => other.group !== group);
-  return isIsolated || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
+/** Whether a node is isolated, or on a side of a partition that lacks a majority which the node needs. */
+export function isInMinority(view: ClusterView, node: NodeView): boolean {
+  const isPartitioned = view.nodes.some(({ group }) => group !== node.group);
+  const isOnSameSide = (id: number): boolean => findNode(view, id)?.group === node.group;
+  return node.isIsolated || (isPartitioned && !isMajority(findQuorums(view, node), isOnSameSide));
 }
 
 /** Returns the path of a node's data directory, or undefined if the cluster keeps its data in memory. */

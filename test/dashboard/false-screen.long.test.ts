@@ -31,6 +31,9 @@ const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   header: 200,
   'header without a leader': 2,
   'healthy header': 9,
+  'joint header': 2,
+  'side of a joint configuration': 2,
+  'entry of a configuration': 4,
   outcome: 9,
   'writes of an outcome': 9,
   members: 500,
@@ -93,6 +96,23 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
   async 'the leader is removed'(episode, leader) {
     await episode.type('add learner');
     await episode.type(`remove n${leader}`);
+  },
+  async 'a member is replaced in steps'(episode, leader, followers) {
+    const newId = followers.length + 2;
+    await episode.type('load off');
+    await episode.type('pause');
+    await episode.type(`replace n${at(followers, 0)}`);
+    await episode.awaitSituation('a new member', (now) => findLeader(now)?.members.length === newId);
+    await episode.type('run until joint consensus');
+    await episode.awaitSituation('C-old,new', () => episode.screen.summary.pause === 'paused');
+    await episode.type('step');
+    // These nodes are the smallest majority of C-old, and so no majority of C-new.
+    const side = [leader, ...followers].slice(0, Math.floor((followers.length + 1) / 2) + 1);
+    const others = [...followers, newId].filter((id) => !side.includes(id));
+    await episode.type(`partition n${side.join(' n')} | n${others.join(' n')}`);
+    await episode.type('heal');
+    for (let i = 0; i < 3; i++) await episode.type('step');
+    await episode.type('resume');
   },
   async 'all nodes crash'(episode, leader, followers) {
     await episode.press([leader, ...followers].flatMap((id) => [`${id}`, 'c']));
@@ -168,7 +188,7 @@ async function playEpisode(
   for (const { chooseKeys, isEffective } of inputs) {
     await episode.press(chooseKeys(episode.screen, random), isEffective);
     if (!isEffective) continue;
-    // A pause refuses changes of members and repairs, so it should not last for the rest of the episode.
+    // A pause refuses transfers and repairs, so it should not last for the rest of the episode.
     if (episode.screen.summary.pause !== undefined && random.chance(0.3)) await episode.type('resume');
     // Without repairs, most inputs would meet a cluster that can do nothing.
     if (episode.screen.header.leader === 0 && random.chance(0.5)) await episode.type('reset');

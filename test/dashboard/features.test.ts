@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { listWaitingReads } from '../../src/dashboard/queries.ts';
 import { LONG } from '../support/tags.ts';
-import { openEventLog, openSession } from './support.ts';
+import { LARGE_TERMINAL, openEventLog, openSession } from './support.ts';
 
 test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
   const { run } = await openEventLog(3);
@@ -11,12 +11,46 @@ test('a get is confirmed by ReadIndex, and waits at an isolated leader until the
   expect(await run('get größe')).toBe('get größe → 1 (confirmed by ReadIndex)');
   await run('isolate n1', 0);
   expect(await run('get größe via n1', 1000)).toMatch(
-    /waits for a majority: n1 must confirm that it still leads[^]*waits for a majority: n1 knows no leader/,
+    /waits for a majority: n1 must confirm that it still leads[^]*waits for a leader: n1 knows none/,
   );
   // The read that still waits at n1 must not be mistaken for this one.
   await run('slow n2>n3 100ms', 0);
-  expect(await run('get größe')).not.toContain('n1 knows no leader');
+  expect(await run('get größe')).not.toContain('n1 knows none');
   expect(await run('heal', 1000)).toContain('get größe via n1 → 1 (confirmed by ReadIndex)');
+});
+
+test.each([
+  ['isolate n2', 'waits for the leader: n2 is cut off from n1'],
+  ['cut n1>n2', 'waits for the leader: n2 is cut off from n1'],
+  ['freeze n1', 'waits for the leader: n2 asks n1, which is frozen'],
+  ['slow n2>n1 150ms', 'waits for the leader: n2 has asked n1 for a read index'],
+  ['partition n1 n2 | n3 n4 n5', 'waits for a majority: n1 must confirm that it still leads'],
+])('after "%s", a read at a follower %s', async (fault, reason) => {
+  const { run } = await openEventLog(5);
+  await run(fault, 0);
+  expect((await run('get x via n2', 100)).match(/waits .*/g)).toEqual([reason]);
+});
+
+test("a node's own state may be stale, and does not count against the verdict", async () => {
+  const { run, session } = await openEventLog(3);
+  for (const command of ['set größe 1', 'isolate n3', 'set größe 2']) await run(command);
+  expect(await run('get größe on n3', 0)).toBe("get größe on n3 → 1 (n3's own state: nobody has confirmed this read)");
+  expect(await run('get y on leader', 0)).toContain("→ no such key (n1's own state");
+  expect(session.getState().summary.verdict.text).toBe('✓ linearizable');
+
+  await run('freeze n2', 0);
+  await run('get größe on n2', 0);
+  expect(session.getState().uiState.notice?.text).toBe('get größe on n2 failed: n2 is frozen');
+});
+
+test('the table says whose matchIndex it shows, and one write is counted in the singular', async () => {
+  const { type, draw } = await openSession(3);
+  await type('z');
+  await type(':load 1\r', 0);
+  for (let i = 0; i < 30; i++) await type('', 100);
+  const screen = await draw(LARGE_TERMINAL);
+  expect(screen).toMatch(/leader (n[23]) [^]* \1's matchIndex, nextIndex[^]*n1 ★/);
+  expect(screen).toContain(' 1 write/s ');
 });
 
 test('a healthy get causes no warning, even if a view shows it during its round trip', async () => {

@@ -6,7 +6,8 @@ import { compactHistory } from '../../src/cluster/shared-methods.ts';
 import { CommandRunner } from '../../src/dashboard/input/command-runner.ts';
 import { type IncidentState, observeIncident } from '../../src/dashboard/outcome/incident.ts';
 import { type Outcome, Outcomes } from '../../src/dashboard/outcome/outcomes.ts';
-import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
+import { listUsableNodes } from '../../src/dashboard/queries.ts';
+import { countUpVoters, summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { wrap } from '../../src/dashboard/terminal/text.ts';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../src/sim/virtual/virtual-cluster.ts';
@@ -96,7 +97,8 @@ test('a fault of a leader just after a transfer to it is timed by itself, even i
   const observe = (): string | undefined => {
     const view = cluster.view();
     const nodes = summarizeNodes(view);
-    const facts = { nodes, writableNodes: nodes, hasCurrentLeader: true, hasWorkingLeader: true, patienceMs: 2000 };
+    const counts = { usableNodes: listUsableNodes(view), voterCounts: countUpVoters(view) };
+    const facts = { nodes, ...counts, hasCurrentLeader: true, hasWorkingLeader: true, patienceMs: 2000 };
     state = observeIncident(state, { ...view, ...facts }, () => undefined);
     return state.outcome?.text;
   };

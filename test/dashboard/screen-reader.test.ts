@@ -61,7 +61,7 @@ test('says how a read was confirmed, or what it waits for', async () => {
   await enterLine('run 1s', /run 1s: done/);
   await enterLine('get x\nrun 1s', /^get x: no such key \(confirmed by ReadIndex\)\.$[^]*run 1s: done/m);
   await enterLine('isolate n2', /done/);
-  await enterLine('get x via n2\nrun 1s', /^get x via n2 waits for a majority: /m);
+  await enterLine('get x via n2\nrun 1s', /^get x via n2 waits for a leader: n2 knows none/m);
 });
 
 test('explains why a command cannot be executed', async () => {

@@ -6,7 +6,9 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
-import { isVoter } from '../queries.ts';
+import { at } from '../../lib/assert.ts';
+import { majority } from '../../raft/quorum.ts';
+import { JOINT_NAMES } from '../majorities.ts';
 import type { DashboardState } from '../state/dashboard-state.ts';
 import type { EventText } from '../state/event-text.ts';
 import { formatNode, makePrintable, wrap } from '../terminal/text.ts';
@@ -47,17 +49,13 @@ const HEALTH_TONES = {
 
 /** The header. It shows throughput too if there is no room for the chart. */
 export function Header({ dashboard, width, hasChart }: FixedWidthProps & { readonly hasChart: boolean }): ReactNode {
-  const { summary, nodes } = dashboard;
-  const { health, leader, term, upCount, quorum, clientAddress, acknowledgedCount, verdict } = summary;
+  const { summary } = dashboard;
+  const { health, leader, term, clientAddress, acknowledgedCount, verdict } = summary;
   const isWide = width >= 105;
   const variant = isWide ? 'wide' : 'narrow';
   const outcome = summary.outcome ?? suggestFirstStep(dashboard);
   // Nodes that do not answer may have a newer leader and term.
   const doubt = health === 'UNKNOWN' ? '?' : '';
-
-  // The count leaves out a voter that is up, but frozen, cut off or unable to write. The word "up" would then be false.
-  const voters = nodes.filter(isVoter);
-  const countName = voters.filter(isUp).length > upCount ? 'usable' : 'up';
 
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1} height={countHeaderRows(dashboard)}>
@@ -69,8 +67,7 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
             <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
             <Metric name="leader" value={doubt !== '' && leader === 0 ? doubt : formatNode(leader) + doubt} />
             <Metric name="term" value={`${term}${doubt}`} />
-            <Metric name={summary.isRemote === true ? 'answering' : countName} value={`${upCount}/${voters.length}`} />
-            <Metric name="quorum" value={quorum} />
+            {drawVoterCounts(dashboard, isWide)}
           </Span>
         </Box>
         {summary.pause === undefined ? <Muted>{summary.title[variant]}</Muted> : drawPause(summary.pause, isWide)}
@@ -95,6 +92,29 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
         />
       )}
     </Box>
+  );
+}
+
+/** During joint consensus, C-old and C-new each have their count, and no single number is the quorum. */
+function drawVoterCounts({ summary: { voterCounts, isRemote }, nodes }: DashboardState, isWide: boolean): ReactNode {
+  // A count leaves out a voter that is up, but frozen, cut off or unable to write. The word "up" would then be false.
+  const leavesOutVoters = voterCounts.some(
+    ({ voters, upCount }) => nodes.filter((node) => voters.includes(node.id) && isUp(node)).length > upCount,
+  );
+  const ownName = leavesOutVoters ? 'usable' : 'up';
+  const name = isRemote === true ? 'answering' : ownName;
+  const fractions = voterCounts.map(({ voters, upCount }) => `${upCount}/${voters.length}`);
+
+  if (voterCounts.length > 1) {
+    return JOINT_NAMES.map((config, i) => (
+      <Metric key={config} name={isWide && i === 0 ? `${name} ${config}` : config} value={at(fractions, i)} />
+    ));
+  }
+  return (
+    <>
+      <Metric name={name} value={at(fractions, 0)} />
+      <Metric name="quorum" value={majority(at(voterCounts, 0).voters.length)} />
+    </>
   );
 }
 

@@ -200,7 +200,7 @@ export function NodeTable(props: TableProps): ReactNode {
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
-      note={<LogLegend dashboard={dashboard} width={width} />}
+      note={<LogLegend dashboard={dashboard} width={width} hasProgress={hasProgress} />}
     >
       <Box>
         <Muted>{headings}</Muted>

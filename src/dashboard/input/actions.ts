@@ -78,7 +78,7 @@ const REPAIRS: readonly (readonly [faults: readonly NodeFault[], repair: string]
   [['crashed', 'stopped', 'disk failed'], 'restart $node'],
   [['frozen'], 'thaw $node'],
   [['disk full'], 'disk $node healthy'],
-  [['isolated', 'minority', 'link cut', 'lossy link'], 'heal'],
+  [['isolated', 'minority', 'lacks C-old', 'lacks C-new', 'link cut', 'lossy link'], 'heal'],
 ];
 
 export const STORE_CONTROLS: Controls = {
@@ -89,6 +89,7 @@ export const STORE_CONTROLS: Controls = {
     ['set x 1', 'write a key'],
     ['get x, del x', 'read, delete key'],
     ['get x via n2', 'ask one node'],
+    ['get x on n2', 'unconfirmed read'],
     ['cas x 1 2', 'compare and set'],
     ['run until leader', 'step, then pause'],
     ['crash all', 'r restarts them'],
@@ -97,8 +98,7 @@ export const STORE_CONTROLS: Controls = {
     ['slow n1>n2 40ms', 'delay one link'],
     ['lossy n1>n2 50%', 'drop messages'],
     ['disk n1 slow', 'slow/full/failing'],
-    ['add learner', 'add a non-voter'],
-    ['promote n6', 'let it vote'],
+    ['add learner', 'then: promote n6'],
     ['wipe n1', 'erase its disk'],
     ['replace n1', 'swap in new node'],
     ['reset', 'clear keys, faults'],

@@ -55,6 +55,8 @@ const CHANGES_BY_FAULT: Readonly<Record<NodeFault, FaultChanges | 'consequence' 
   frozen: { begins: 'frozen', ends: 'thawed' },
   isolated: { begins: 'cutOff', ends: 'reconnected' },
   minority: { begins: 'cutOff', ends: 'reconnected' },
+  'lacks C-old': { begins: 'cutOff', ends: 'reconnected' },
+  'lacks C-new': { begins: 'cutOff', ends: 'reconnected' },
   'disk slow': { begins: 'diskSlow', ends: 'diskFast' },
   'disk full': { begins: 'diskFull', ends: 'diskFreed' },
   'disk failing': { begins: 'diskFailing', ends: 'diskWorking' },

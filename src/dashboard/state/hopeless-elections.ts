@@ -8,7 +8,8 @@ import type { RecordedMessage } from '../../cluster/arrivals.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { EVENT_LEVELS } from '../../node/events.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
-import { countUpVoters, listWritableNodes, summarizeNodes } from './dashboard-state.ts';
+import { canReachQuorum } from '../majorities.ts';
+import { listUsableNodes } from '../queries.ts';
 import type { ElectionFilter } from './message-log.ts';
 
 type ObservedCluster = Pick<InteractiveCluster, 'view' | 'onEvent' | 'pause'>;
@@ -72,6 +73,6 @@ export class HopelessElections implements ElectionFilter {
 
   #isHopeless(candidate: number): boolean {
     const view = this.#cluster.view();
-    return countUpVoters(listWritableNodes(view, summarizeNodes(view)), view.links, candidate) < view.quorum;
+    return !canReachQuorum(candidate, listUsableNodes(view), view.links);
   }
 }

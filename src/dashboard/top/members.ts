@@ -2,6 +2,8 @@
 
 import { resolveReportedAddress, tryParseAddress } from '../../net/address.ts';
 import type { MemberStatus } from '../../net/protocol.ts';
+import type { Quorums } from '../../raft/membership.ts';
+import { countVoters, lacksMajority } from '../majorities.ts';
 import type { ProbeState } from './probe.ts';
 import type { RemoteStatus } from './status.ts';
 
@@ -119,14 +121,16 @@ export function isFollowing({ status }: Member, leader: Leader): boolean {
   return status?.raft.leader === leader.id && status.raft.term === leader.term;
 }
 
-/** Returns the voters of the old and of the new configuration, which differ only during joint consensus. */
-export function listVoterSets(members: readonly Member[]): readonly (readonly Member[])[] {
-  return ['leaving', 'joining'].map((side) => members.filter(({ role }) => role === 'voter' || role === side));
+/** Returns the voters, or during joint consensus those of C-old and those of C-new. */
+export function listQuorums(members: readonly Member[]): Quorums {
+  const isJoint = members.some(({ role }) => role === 'leaving' || role === 'joining');
+  return (isJoint ? ['leaving', 'joining'] : ['voter']).map((side) =>
+    members.filter(({ role }) => role === 'voter' || role === side).map(({ id }) => id),
+  );
 }
 
 /** Whether the members that answer are a majority, so that no leader can commit without one of them. */
 export function doesMajorityAnswer(members: readonly Member[]): boolean {
-  return listVoterSets(members).every(
-    (voters) => 2 * voters.filter(({ status }) => status !== undefined).length > voters.length,
-  );
+  const answeringIds = members.filter(({ status }) => status !== undefined).map(({ id }) => id);
+  return !countVoters(listQuorums(members), answeringIds).some(lacksMajority);
 }

@@ -35,6 +35,8 @@ export interface RemoteStatus
     InspectedStatus,
     Pick<NodeStatus, 'cluster' | 'quotaUsedBytes' | 'quotaBytes' | 'isDisputed' | 'termStarts' | 'silentPeers'> {
   readonly members: readonly ReportedMember[];
+  /** The index of the entry that lists `members`, or 0 for the first configuration. */
+  readonly configIndex: number;
 }
 
 /** Validates the field with the given name. */
@@ -120,6 +122,10 @@ export function parseStatus(document: StatusDocument): RemoteStatus {
     cluster: field('cluster', text),
     raft: field('raft', raft),
     members: field('members', members).map((each) => ({ ...each, isLocalOnly: isLocalOnly(each, document) })),
+    configIndex: field(
+      'raft',
+      expectRecord((raftField) => raftField('config_index', natural)),
+    ),
     termStarts: field('term_starts', expectList(position, ITEMS_MAX)),
     silentPeers: field('silent_peers', expectList(nodeId, ITEMS_MAX)),
     keys: field('keys', natural),

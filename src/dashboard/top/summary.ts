@@ -4,7 +4,7 @@
  */
 
 import { isLearner } from '../../net/protocol.ts';
-import { majority } from '../../raft/quorum.ts';
+import { type VoterCounts, countVoters, describeJointConsensus, nameLackingConfigs } from '../majorities.ts';
 import type { ClusterSummary, InspectedNode, NodeFault, NodeSummary } from '../state/dashboard-state.ts';
 import type { EventText } from '../state/event-text.ts';
 import { makePrintable } from '../terminal/text.ts';
@@ -13,7 +13,7 @@ import {
   findLeader,
   isFollowing,
   type Leader,
-  listVoterSets,
+  listQuorums,
   type Member,
   OTHER_CLUSTER_FAILURE,
 } from './members.ts';
@@ -54,13 +54,26 @@ function summarizeMember(member: Member, leader: Leader | undefined): NodeSummar
     firstIndex: raft?.first ?? 1,
     lastIndex,
     terms: lastStatus?.termStarts ?? [],
+    entryNames: nameConfigEntry(lastStatus),
     progress: peer && { matchIndex: Math.min(peer.match, isInStep ? lastIndex : Infinity), nextIndex: peer.next },
   };
 }
 
-function findRole({ role, status }: Member): NodeSummary['role'] {
+/** A status tells only of the latest configuration, and not whether that has added a learner or changed the voters. */
+function nameConfigEntry(status: Member['status']): ReadonlyMap<number, string> {
+  if (status === undefined) return new Map();
+  const roles = status.members.map(({ role }) => role);
+  const plainName = roles.some(isLearner) ? 'members' : 'C-new';
+  return new Map([
+    [status.configIndex, roles.includes('joining') || roles.includes('leaving') ? 'C-old,new' : plainName],
+  ]);
+}
+
+/** A node is a learner until its own log makes it a voter (§6). */
+function findRole({ id, role, status }: Member): NodeSummary['role'] {
   if (status === undefined) return 'unknown';
-  return isLearner(role) ? 'learner' : status.raft.role;
+  const ownRole = status.members.find((member) => member.id === id)?.role ?? role;
+  return isLearner(ownRole) && status.raft.role === 'follower' ? 'learner' : status.raft.role;
 }
 
 function listFaults(member: Member, leader: Leader | undefined): readonly NodeFault[] {
@@ -87,6 +100,10 @@ export function summarizeRemoteCluster(members: readonly Member[]): ClusterSumma
 
   const statuses = members.flatMap(({ status, lastStatus }) => (isStale ? lastStatus : status) ?? []);
   const [newest] = statuses.toSorted((a, b) => b.revision - a.revision);
+  const voterCounts = countVoters(
+    listQuorums(members),
+    answeringMembers.map(({ id }) => id),
+  );
   const keysLabel = newest?.keys === 1 ? 'key' : 'keys';
 
   return {
@@ -95,12 +112,11 @@ export function summarizeRemoteCluster(members: readonly Member[]): ClusterSumma
     health,
     leader: leader?.id ?? 0,
     term: leader?.term ?? Math.max(0, ...statuses.map(({ raft }) => raft.term)),
-    upCount: answeringMembers.filter(({ role }) => !isLearner(role)).length,
-    quorum: Math.max(...listVoterSets(members).map((voters) => majority(voters.length))),
+    voterCounts,
     acknowledgedCount: newest?.keys ?? 0,
     countLabel: { wide: keysLabel, narrow: keysLabel },
     verdict: { text: `${isStale ? 'last seen at ' : ''}revision ${newest?.revision ?? '?'}`, tone: 'plain' },
-    outcome: describeSituation(members, leader, health),
+    outcome: describeJointSituation(voterCounts, leader) ?? describeSituation(members, leader, health),
     alert: describeProblems(members),
     hasProgress: true,
     clientAddress: makePrintable(answeringMembers[0]?.endpoint ?? ''),
@@ -120,6 +136,25 @@ function assessHealth(members: readonly Member[], leader: Leader | undefined): C
 
 function doesReplyToLeader({ id }: Member, { status }: Leader): boolean {
   return status !== undefined && status.raft.peers.some((peer) => peer.id === id) && !status.silentPeers.includes(id);
+}
+
+/** Only a leader knows which nodes reach it. Without one, all that is known is which nodes answer here. */
+function describeJointSituation(counts: VoterCounts, leader: Leader | undefined): EventText | undefined {
+  if (counts.every(({ upCount }) => upCount === 0) || counts.length === 1) return undefined;
+  if (leader?.status === undefined) {
+    const names = nameLackingConfigs(counts);
+    return describeJointConsensus(counts, names === undefined ? [] : [`No majority of ${names} answers here.`]);
+  }
+
+  const quorums = counts.map(({ voters }) => voters);
+  const { silentPeers } = leader.status;
+  const names = nameLackingConfigs(
+    countVoters(
+      quorums,
+      quorums.flat().filter((id) => !silentPeers.includes(id)),
+    ),
+  );
+  return describeJointConsensus(counts, names === undefined ? [] : [`n${leader.id} hears no majority of ${names}.`]);
 }
 
 function describeSituation(

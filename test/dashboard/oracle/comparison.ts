@@ -4,7 +4,13 @@ import { isDeepStrictEqual } from 'node:util';
 import type { NodeSummary } from '../../../src/dashboard/state/dashboard-state.ts';
 import type { KeyRow, KeyspaceView } from '../../../src/dashboard/state/keyspace.ts';
 import type { Frame } from './frame-rules.ts';
-import type { NodeObservation, Observation, PortStatus } from './sources.ts';
+import {
+  type Configuration,
+  type NodeObservation,
+  type Observation,
+  type PortStatus,
+  readNewestConfiguration,
+} from './sources.ts';
 
 /**
  * What a comparison is about. The test counts the comparisons of each subject, to show that it has really made them.
@@ -13,6 +19,9 @@ export type Subject =
   | 'header'
   | 'header without a leader'
   | 'healthy header'
+  | 'joint header'
+  | 'side of a joint configuration'
+  | 'entry of a configuration'
   | 'outcome'
   | 'writes of an outcome'
   | 'members'
@@ -92,6 +101,45 @@ function check(subject: Subject, isMet: boolean, mismatch: string): Comparison {
   return { subject, mismatch: isMet ? undefined : mismatch };
 }
 
+/** A node uses the newest configuration in its log (§6), unless the committed log has left that behind. */
+function findOwnConfiguration(status: PortStatus, committed: Configuration, { nodes }: Observation): Configuration {
+  const commitIndex = Math.max(committed.index, ...nodes.map((node) => node.status?.raft.commit ?? 0));
+  return status.raft.config_index > commitIndex ? readNewestConfiguration(status) : committed;
+}
+
+/** The header must count by the configuration of a leader that nobody has outlived, or else by that of any node. */
+function findHeaderConfiguration(
+  { counts }: Frame['header'],
+  committed: Configuration,
+  observation: Observation,
+): Configuration {
+  const statuses = observation.nodes.flatMap(({ status }) => status ?? []);
+  const leader = findLeader(observation);
+  const isCurrent = leader !== undefined && statuses.every(({ raft }) => raft.term <= leader.raft.term);
+  const candidates = (isCurrent ? [leader] : statuses).map((status) =>
+    findOwnConfiguration(status, committed, observation),
+  );
+  const isShown = ({ quorums }: Configuration): boolean =>
+    isDeepStrictEqual(
+      quorums.map(({ length }) => length),
+      counts.map(({ voterCount }) => voterCount),
+    );
+  return candidates.find(isShown) ?? candidates[0] ?? committed;
+}
+
+/** The line below the header names the voters, and a side that is said to lack a majority must be too small for it. */
+function* compareJointLine(text: string, quorums: Configuration['quorums']): Generator<Comparison> {
+  const [oldNames, newNames] = quorums.map((ids) => ids.map((id) => `n${id}`));
+  const names = `C-old is ${oldNames?.join(' ')}, C-new is ${newNames?.join(' ')}.`;
+  yield check('joint header', text.includes(names), `"${text}" does not say that ${names}`);
+  for (const [sentence, side = '', shown] of text.matchAll(/((?:n\d+ )+)ha\w+ no majority of ([^.]+)/g)) {
+    const lacks = (voters: readonly string[] = []): boolean =>
+      2 * voters.filter((name) => side.includes(`${name} `)).length <= voters.length;
+    const actual = [lacks(oldNames) && 'C-old', lacks(newNames) && 'C-new'].filter(Boolean).join(' or ');
+    yield compare('side of a joint configuration', sentence, shown, actual);
+  }
+}
+
 function* compareHeader(
   { header, summary, nodes: shownNodes }: Frame,
   observation: Observation,
@@ -111,35 +159,36 @@ function* compareHeader(
     yield check('header', isServed, `no node responds at the client port ${summary.clientAddress}`);
   }
   if (committed === undefined) return;
-  const members = [...committed.voters, ...committed.learners];
-  const ableVoters = committed.voters.filter(
-    (id) =>
-      getStatus(id) !== undefined &&
-      getStatus(id)?.storage !== 'failed' &&
-      !nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`))),
+  const { voters, learners, quorums } = findHeaderConfiguration(header, committed, observation);
+  const members = [...voters, ...learners];
+  const isAble = (id: number): boolean =>
+    getStatus(id) !== undefined &&
+    getStatus(id)?.storage !== 'failed' &&
+    !nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`)));
+  const voterCounts = header.counts.map(({ voterCount }) => voterCount);
+  yield compare(
+    'members',
+    'the number of voters',
+    voterCounts,
+    quorums.map(({ length }) => length),
   );
-  yield compare('members', 'the number of voters', header.memberCount, committed.voters.length);
   // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower
   // the count.
-  if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join()))) {
-    yield check(
-      'members',
-      header.upCount <= ableVoters.length,
-      `up ${header.upCount}, but ${ableVoters.length} can vote`,
-    );
-  } else {
-    yield compare('members', 'up', header.upCount, ableVoters.length);
+  const hasHiddenFault = shownNodes.some(({ faults }) => /isolated|minority|lacks|link|disk full/.test(faults.join()));
+  for (const [i, { upCount }] of header.counts.entries()) {
+    const ableCount = quorums[i]?.filter(isAble).length ?? 0;
+    const isRight = hasHiddenFault ? upCount <= ableCount : upCount === ableCount;
+    yield check('members', isRight, `up ${upCount}, but ${ableCount} can vote`);
   }
-  if (!committed.isJoint) {
-    yield compare('members', 'the quorum', header.quorum, Math.floor(committed.voters.length / 2) + 1);
-  }
+  if (quorums.length > 1) yield* compareJointLine(summary.outcome?.text ?? '', quorums);
+  else yield compare('members', 'the quorum', header.quorum, Math.floor(voters.length / 2) + 1);
   const isFollowing = (id: number): boolean => {
     const status = getStatus(id);
     if (status?.storage !== 'ok' || status.raft.leader !== leader?.id) return false;
     // A refused node knows the leader and its term, too. Only its log shows that it takes no part in replication.
     return status.raft.term === leader.raft.term && hasCommittedEntries(status, leader);
   };
-  const strayVoters = committed.voters.filter((id) => !isFollowing(id));
+  const strayVoters = voters.filter((id) => !isFollowing(id));
   if (header.health === 'HEALTHY') {
     yield check(
       'healthy header',
@@ -154,10 +203,11 @@ function* compareHeader(
 
 function* compareRespondingNode(
   shown: NodeSummary,
-  { raft }: PortStatus,
+  ownStatus: PortStatus,
   observation: Observation,
 ): Generator<Comparison> {
   const { id } = shown;
+  const { raft } = ownStatus;
   const { committed, nodes } = observation;
   const leader = findLeader(observation);
   yield compare('role', `the state of n${id}`, shown.state, 'running');
@@ -172,7 +222,15 @@ function* compareRespondingNode(
   yield compare('index', `matchIndex of n${id}`, shown.progress?.matchIndex, matchIndex);
   if (committed === undefined) return;
   const labels = [shown.role, ...shown.faults].join(', ');
-  const isMember = committed.voters.includes(id) || committed.learners.includes(id);
+  const own = findOwnConfiguration(ownStatus, committed, observation);
+  if (own !== committed) {
+    const name = shown.entryNames?.get(own.index) ?? '';
+    const isRight = (own.quorums.length > 1 ? /^C-old,new$/ : /^(?:C-new|add n\d+)$/).test(name);
+    // Only the newest entries have names.
+    const isOld = name === '' && own.index < Math.max(...nodes.map(({ status }) => status?.raft.last.index ?? 0)) - 8;
+    yield check('entry of a configuration', isRight || isOld, `entry ${own.index} of n${id} is named "${name}"`);
+  }
+  const isMember = [committed, own].some(({ voters, learners }) => voters.includes(id) || learners.includes(id));
   const isMarked = /joining|gone/.test(labels);
   if (!isMember) {
     const isDrawnAsMember = !isMarked || shown.role === 'follower';
@@ -190,7 +248,7 @@ function* compareRespondingNode(
     return;
   }
   const raftRole = raft.role === 'pre_candidate' ? 'preCandidate' : raft.role;
-  const isLearner = committed.learners.includes(id) && raftRole === 'follower';
+  const isLearner = own.learners.includes(id) && raftRole === 'follower';
   yield compare('role', `the role of n${id}`, shown.role, isLearner ? 'learner' : raftRole);
 }
 

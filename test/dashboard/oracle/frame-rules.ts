@@ -14,8 +14,9 @@ export interface HeaderLine {
   /** The id of the leader, or 0 if the header names none. */
   readonly leader: number;
   readonly term: number;
-  readonly upCount: number;
-  readonly memberCount: number;
+  /** There is one count, or those of C-old and C-new. */
+  readonly counts: readonly { readonly upCount: number; readonly voterCount: number }[];
+  /** A joint configuration has no number for it, and this is then the smaller of its majorities. */
   readonly quorum: number;
 }
 
@@ -27,8 +28,8 @@ export interface Frame extends DashboardState {
 const headerCache = new Map<string, HeaderLine>();
 
 export function readFrame(dashboard: DashboardState): Frame {
-  const { health, leader, term, upCount, quorum } = dashboard.summary;
-  const key = JSON.stringify([health, leader, term, upCount, quorum, dashboard.nodes.map((node) => node.memberRole)]);
+  const { health, leader, term, voterCounts } = dashboard.summary;
+  const key = JSON.stringify([health, leader, term, voterCounts]);
   const header = headerCache.get(key) ?? readHeader(dashboard);
   headerCache.set(key, header);
   return { ...dashboard, header };
@@ -39,10 +40,17 @@ function readHeader(dashboard: DashboardState): HeaderLine {
   const element = createElement(Header, { dashboard, width: 119, hasChart: true });
   const text = stripVTControlCharacters(renderToString(element, { columns: 120 }));
   const match =
-    /oxide-kv +([A-Z ]+?) +leader (?:n(\d+)|\S+) +term (\d+) +(?:up|usable) (\d+)\/(\d+).*? quorum (\d+)/.exec(text);
+    /oxide-kv +([A-Z ]+?) +leader (?:n(\d+)|\S+) +term (\d+) +(?:up|usable) (?:\d+\/\d+ +quorum (\d+)|C-old \d+\/\d+ +C-new \d+\/\d+)/.exec(
+      text,
+    );
   if (match === null) throw new Error(`Cannot parse the header:\n${text}`);
-  const [leader = 0, term = 0, upCount = 0, memberCount = 0, quorum = 0] = match.slice(2).map((n) => Number(n ?? 0));
-  return { health: match[1] ?? '', leader, term, upCount, memberCount, quorum };
+  const [line, health = '', leader = 0, term, quorum] = match;
+  const counts = Array.from(line.matchAll(/(\d+)\/(\d+)/g), ([, up, all]) => ({
+    upCount: Number(up),
+    voterCount: Number(all),
+  }));
+  const smallestMajority = Math.min(...counts.map(({ voterCount }) => Math.floor(voterCount / 2) + 1));
+  return { health, leader: Number(leader), term: Number(term), counts, quorum: Number(quorum ?? smallestMajority) };
 }
 
 /** Checks the frames of one cluster, in the order in which they are published. */
@@ -82,8 +90,12 @@ export class FrameRules {
       check(leader?.role === 'leader' && leader.state === 'running', "the header's leader is not a running leader");
       check(leader?.term === header.term, "the header's term is not that of its leader");
     }
-    check(header.upCount <= header.memberCount, 'more members are up than there are');
-    const lacksMajority = header.leader !== 0 && header.upCount < header.quorum;
+    check(
+      header.counts.every(({ upCount, voterCount }) => upCount <= voterCount),
+      'more members are up than there are',
+    );
+    const lacksMajority =
+      header.leader !== 0 && header.counts.some(({ upCount, voterCount }) => 2 * upCount <= voterCount);
     check((header.health === 'NO MAJORITY') === lacksMajority, 'the health contradicts the count of the voters');
     check(summary.verdict.tone !== 'bad' || this.#hasLostData, 'the history is said not to be linearizable');
     check(

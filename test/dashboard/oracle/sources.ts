@@ -66,7 +66,8 @@ export interface Configuration {
   /** The voters of both sides of a joint configuration. */
   readonly voters: readonly number[];
   readonly learners: readonly number[];
-  readonly isJoint: boolean;
+  /** The voters, or in a joint configuration those of C-old and those of C-new. */
+  readonly quorums: readonly (readonly number[])[];
 }
 
 export interface Observation {
@@ -184,27 +185,30 @@ export class Sources {
   }
 }
 
-/**
- * A status lists the members of the newest configuration. If that is not committed, the committed one is looked up in
- * the log.
- */
-function findCommittedConfiguration({ raft, members }: PortStatus, directory: string): Configuration | undefined {
+/** A status lists the members of the newest configuration in the node's log. */
+export function readNewestConfiguration({ raft, members }: PortStatus): Configuration {
+  const listIds = (...roles: string[]): number[] =>
+    members.filter(({ role }) => roles.includes(role)).map(({ id }) => id);
+  const isJoint = listIds('joining', 'leaving').length > 0;
+  return {
+    index: raft.config_index,
+    voters: listIds('voter', 'joining', 'leaving'),
+    learners: listIds('learner', 'promoting'),
+    quorums: isJoint ? [listIds('voter', 'leaving'), listIds('voter', 'joining')] : [listIds('voter')],
+  };
+}
+
+/** If the newest configuration is not committed, the committed one is looked up in the log. */
+function findCommittedConfiguration(status: PortStatus, directory: string): Configuration | undefined {
+  const { raft, members } = status;
   if (members.length === 0) return undefined;
-  if (raft.config_index <= raft.commit) {
-    const listIds = (...roles: string[]): number[] =>
-      members.filter(({ role }) => roles.includes(role)).map(({ id }) => id);
-    return {
-      index: raft.config_index,
-      voters: listIds('voter', 'joining', 'leaving'),
-      learners: listIds('learner', 'promoting'),
-      isJoint: listIds('joining', 'leaving').length > 0,
-    };
-  }
+  if (raft.config_index <= raft.commit) return readNewestConfiguration(status);
   const entry = readLog(directory).entries.findLast(({ kind, index }) => kind === 'config' && index <= raft.commit);
   const config = entry && decodeConfig(entry.payload);
   if (entry === undefined || config === undefined) return undefined;
   const voters = [...new Set([...config.voters, ...config.outgoing])];
-  return { index: entry.index, voters, learners: config.learners, isJoint: config.outgoing.length > 0 };
+  const quorums = [config.outgoing, config.voters].filter((ids) => ids.length > 0);
+  return { index: entry.index, voters, learners: config.learners, quorums };
 }
 
 function readLog(directory: string) {

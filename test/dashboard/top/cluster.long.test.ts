@@ -28,7 +28,7 @@ test('it finds the members and their keys, changes no term, index or revision, a
     return source.read();
   };
   await expect.poll(readFrame, PATIENCE).toMatchObject({
-    summary: { health: 'HEALTHY', leader, upCount: 3 },
+    summary: { health: 'HEALTHY', leader, voterCounts: [{ upCount: 3 }] },
     keyspace: { rows: [{ key: 'color', value: 'green', differences: [], unknownNodeIds: [] }] },
   });
   await expect.poll(() => source.timeline.listThroughput(source.read().atMs), PATIENCE).toContain(0);
@@ -36,7 +36,7 @@ test('it finds the members and their keys, changes no term, index or revision, a
 
   await cluster.node(leader).crash();
   await expect.poll(readFrame, PATIENCE).toMatchObject({
-    summary: { health: 'DEGRADED', upCount: 2 },
+    summary: { health: 'DEGRADED', voterCounts: [{ upCount: 2 }] },
     keyspace: { rows: [{ key: 'color', unknownNodeIds: [leader] }] },
   });
 });

@@ -297,3 +297,18 @@ test('an etcd is refused', async () => {
   expect(code).toBe(64);
   expect(err).toContain('oxide-kv status -e etcd://127.0.0.1:2379');
 });
+
+test('a joint configuration shows both majorities, and which of them the leader lacks', () => {
+  const roles = ['voter', 'leaving', 'joining'] as const;
+  const answer = (id: number, leader: number): NodeStatus => {
+    const status = createStatus(id, leader, 2);
+    const members = status.members.map((member, i) => ({ ...member, role: roles[i] ?? 'voter' }));
+    return { ...status, raft: { ...status.raft, configIndex: 10 }, members, silentPeers: id === leader ? [3] : [] };
+  };
+
+  const screen = draw(observe([], answer(1, 1), answer(2, 1), 'refused'));
+  expect(screen).toMatch(/C-old 2\/2 +C-new 1\/2/);
+  expect(screen).toMatch(/C-old is n1 n2, C-new is n1 n3\. n1 hears no majority of\s+C-new/);
+  expect(screen).toMatch(/n2 ○ .* C-old,new/);
+  expect(draw(observe([], answer(1, 0), 'refused', answer(3, 0)))).toMatch(/No majority of C-old\s+answers/);
+});

@@ -1,0 +1,98 @@
+/** Tests changes of members and reads in a pause of the real demo. worksheet.long.test.ts plays their experiments. */
+
+import { expect, test } from 'vitest';
+import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
+import { until } from '../support/until.ts';
+import { PausedDemo } from './paused-demo.ts';
+
+/** Resolves when n1 leads a paused cluster of three nodes. */
+async function startDemo(leaseReads = false): Promise<PausedDemo> {
+  const demo = await PausedDemo.start({ nodes: 3, leaseReads });
+  for (const command of ['resume', 'transfer n1', 'set a 1', 'run until equal']) await demo.run(command);
+  return demo;
+}
+
+test.each([
+  ['add', 4, 'n4 is now a voter'],
+  ['remove n3', 2, 'n3 is removed; its data stays on disk'],
+  ['remove n1', 2, 'n1 is removed; its data stays on disk'],
+  ['replace n2', 3, 'n4 replaces n2 as a voter'],
+])('steps carry "%s" through both phases, and its response needs no further step', async (command, count, text) => {
+  const demo = await startDemo();
+  const response = demo.run(command);
+  await demo.awaitNext(/./);
+
+  await demo.run('run until joint consensus');
+  await demo.awaitNext(/C-old,new/);
+  await demo.stepUntilNext(/C-new/);
+  await demo.run(`run until ${count} voters`);
+  expect(await response).toBe(text);
+  expect(demo.pause.state).toBe('paused');
+});
+
+test('a joint configuration outlasts the timeout of its command, and the end of the demo ends the wait', async () => {
+  const demo = await startDemo();
+  const response = demo.cluster.replaceNode(2, { timeoutMs: 2000 });
+  await demo.awaitNext(/add n4/);
+  for (const command of ['run until joint consensus', 'step', 'partition n1 n2 | n3 n4', 'resume']) {
+    await demo.run(command);
+  }
+
+  // The change and the attempt to undo it would both have timed out by now.
+  const endMs = demo.cluster.view().atMs + 7000;
+  await until('the timeouts have passed', () => demo.cluster.view().atMs > endMs);
+  const nodes = summarizeNodes(demo.cluster.view());
+  expect(nodes.map(({ faults }) => faults.join())).toEqual([
+    'lacks C-new',
+    'lacks C-new',
+    'lacks C-old',
+    'lacks C-old',
+  ]);
+  expect(nodes[3]?.role).not.toBe('learner');
+
+  await demo.run('heal');
+  expect((await response).id).toBe(4);
+  expect(demo.cluster.nodes.map(({ id }) => id)).toEqual([1, 3, 4]);
+
+  await demo.run('run until equal');
+  const removal = demo.run('remove n3');
+  await demo.awaitNext(/./);
+  await demo.run('run until joint consensus');
+  await demo.run('crash all');
+  await demo.cluster.stop();
+  expect(await removal).toMatch(/^remove n3 failed/);
+});
+
+test('a change is completed although its leader crashes with the only copy of C-old,new', async () => {
+  const demo = await startDemo();
+  const response = demo.run('replace n2');
+  await demo.awaitNext(/add n4/);
+  for (const command of ['run until joint consensus', 'crash n1', 'resume']) await demo.run(command);
+  expect(await response).toBe('n4 replaces n2 as a voter');
+});
+
+test('the messages of a typed read are drawn and need no step, and those of other reads are not drawn', async () => {
+  const demo = await startDemo();
+  const listReadRows = (): readonly string[] =>
+    demo
+      .listRows()
+      .filter((row) => /^(?:n\d|lost).* (?:Heartbeat|ReadIndex)/.test(row))
+      .map((row) => row.replace(/ term=.*/, ''));
+  const earlierCount = listReadRows().length;
+  await demo.cluster.client().read('a');
+
+  await demo.run('cut n3>n1');
+  expect(await demo.run('get a via n2')).toBe('1 (confirmed by ReadIndex)');
+  await expect
+    .poll(() => listReadRows().slice(earlierCount).join('\n'))
+    .toMatch(/^n2>n1 ReadIndex\nn1>n2\S* Heartbeat\n[^]*lost n3>n1 Heartbeat reply/);
+  expect(listReadRows()).toContain('n1>n2 ReadIndex reply');
+});
+
+test('a read under a lease has no messages', async () => {
+  const demo = await startDemo(true);
+  expect(await demo.run('get a')).toBe("1 (confirmed by the leader's lease)");
+  await demo.run('step');
+  await expect.poll(() => demo.listRows().at(-1)).toMatch(/^get a → 1/);
+  expect(demo.listRows().at(-2)).toBe('get a');
+});
