@@ -26,6 +26,7 @@ const VOTE_MINUTES = readNumber(INTRODUCTION, /(\d+) minute for each vote/);
 const LEVEL_MINUTES = readNumber(INTRODUCTION, /(\d+) minutes for a level/);
 const TOUR_MINUTES = readNumber(INTRODUCTION, /(\d+) minutes for \[the tour/);
 const WORKSHEET_MINUTES = readNumber(WORKSHEET, /for (\d+) minutes/);
+const STORE_EXPERIMENT_MINUTES = readNumber(readPage('src/guides/store-experiments.md'), /about (\d+) minutes/);
 const EXPERIMENT_COUNT = [...WORKSHEET.matchAll(/^## \d/gm)].length;
 
 function readNumber(text: string, pattern: RegExp): number {
@@ -61,6 +62,7 @@ function estimateMinutes(text: string): number {
   if (levels.length > 0) return levels.length * LEVEL_MINUTES;
 
   if (text.includes('takes the tour')) return TOUR_MINUTES;
+  if (/^Experiment 1[2-4]:/.test(text)) return STORE_EXPERIMENT_MINUTES;
   if (!text.startsWith('The worksheet')) return 0;
   const experimentCount = Number(/experiments 1 to (\d)/.exec(text)?.[1] ?? EXPERIMENT_COUNT);
   return (WORKSHEET_MINUTES * experimentCount) / EXPERIMENT_COUNT;
@@ -88,7 +90,8 @@ describe.each(PLANS.map((plan) => [at(plan.split('\n'), 0), plan]))('the plan "%
     );
     expect(rows.at(-1)?.text).toBe('To spare.');
     expect(sumMinutes(rows.slice(-1))).toBeGreaterThanOrEqual(10);
-    if (plan.includes('90 minutes')) expect(sumMinutes(rows)).toBe(90);
+    const [, minutes] = /\b([69]0) minutes/.exec(plan) ?? [];
+    if (minutes !== undefined) expect(sumMinutes(rows)).toBe(Number(minutes));
   });
 
   test('lets students act for a third of the time', () => {
@@ -102,13 +105,13 @@ describe.each(PLANS.map((plan) => [at(plan.split('\n'), 0), plan]))('the plan "%
 
   test('says what it needs, and sets homework in something that students take home', () => {
     expect(plan).toContain('**Needs:**');
-    expect(plan).toMatch(/\*\*Homework:\*\* .*(?:the downloaded page|their clone)/);
+    expect(plan).toMatch(/\*\*Homework:\*\* .*(?:the downloaded page|their clone|the installed package)/);
   });
 });
 
-test('one plan needs only terminals', () => {
+test.each(['Only terminals', 'A first hour', 'A second hour'])('the plan "%s" needs only terminals', (title) => {
   const plan = defined(
-    PLANS.find((each) => each.startsWith('Only terminals')),
+    PLANS.find((each) => each.startsWith(title)),
     'plan for terminals',
   );
   expect(parseRows(plan).filter(({ text }) => /Part \d|Level|QR code|oxide-kv learn/.test(text))).toEqual([]);

@@ -38,13 +38,32 @@ const SLOW_ROUND = 1;
 /** A slow student needs almost four minutes for the many keys of Figure 8. */
 const EXTRA_OPTIONS = { timeout: 600_000 };
 /** Of the experiments for those who finish early, the gate plays only these. Figure 8 has tests of its own below. */
-const GATE_TITLES = /^1[01]\./;
+const GATE_TITLES = /^1\d\./;
 const FIGURE_8 = at(EXPERIMENTS, 8);
 const COUNTING_EDIT = {
   path: 'src/raft/rules.ts',
   oldLine: '  canCommitByCounting: (entryTerm: Term, currentTerm: Term): boolean => entryTerm === currentTerm,',
   newLine: '  canCommitByCounting: (_entryTerm: Term, _currentTerm: Term): boolean => true,',
 };
+/** These switch off the rules of experiments 12 to 14: InstallSnapshot, the majority of C-old, and that of a read. */
+const STORE_EDITS = [
+  {
+    path: 'src/raft/leader.ts',
+    oldLine: '      return this.#core.requestSnapshot(progress.id);',
+    newLine: '      return;',
+  },
+  {
+    path: 'src/raft/rules.ts',
+    oldLine:
+      '  quorums: ({ voters, outgoing }: Config): Quorums => (outgoing.length === 0 ? [voters] : [outgoing, voters]),',
+    newLine: '  quorums: ({ voters }: Config): Quorums => [voters],',
+  },
+  {
+    path: 'src/raft/leader-rounds.ts',
+    oldLine: '    this.#completeReads(confirmedRound);',
+    newLine: '    this.#completeReads(Infinity);',
+  },
+];
 /** The smallest terminal shows a table of the nodes, and the larger one their cards. */
 const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 40 }], 2);
 /** An election takes up to five steps, and each split vote adds about as many. */
@@ -91,7 +110,7 @@ test('every experiment is played, and every step but the undoing of the edit has
   expect(steps.filter(({ quotes }) => quotes.length === 0)).toEqual([
     EXPERIMENTS.find(({ edit }) => edit !== undefined)?.steps.at(-1),
   ]);
-  expect(EXTRA_PREPARATIONS).toEqual([PREPARATION, PREPARATION]);
+  expect(EXTRA_PREPARATIONS).toEqual([PREPARATION, PREPARATION, PREPARATION]);
 });
 
 describe.each(SIZES)('at $width×$height', (size) => {
@@ -161,6 +180,30 @@ describe('at (c) of Figure 8', EXTRA_OPTIONS, () => {
   });
 });
 
+test(
+  'experiments 12 to 14 go differently without their rules',
+  { ...EXTRA_OPTIONS, ...DEEP, ...requirePrograms('git') },
+  async () => {
+    const folder = temporaryDirectory();
+    createEditedClone(folder, ...STORE_EDITS);
+    const pty = await openTerminal(REQUIRED_SIZE, folder);
+    const student = { pty, program: 'node bin/oxide-kv.mjs', leaderPosition: 0, pauseMs: 0, isCareful: true };
+    /** Plays an experiment up to the step in which its rule decides, and expects another answer there. */
+    const playUntil = async (experiment: number, stepNumber: number, changes: Partial<Step>): Promise<void> => {
+      const { steps } = at(EXPERIMENTS, experiment - 1);
+      for (const step of steps.slice(0, stepNumber - 1)) await playStep(student, step);
+      await playStep(student, { ...at(steps, stepNumber - 1), ...changes });
+      await pressKeys(student, 'q');
+    };
+
+    const restart = at(at(EXPERIMENTS, 11).steps, 1).actions.slice(0, -1);
+    const actions = [...restart, { kind: 'keys', text: '.', until: 'nothing happened' } as const];
+    await playUntil(12, 2, { actions, quotes: ['n3 ○ … · ·'] });
+    await playUntil(13, 4, { quotes: ['n4 replaces n2'] });
+    await playUntil(14, 3, { quotes: ['get x via n1 → 2'] });
+  },
+);
+
 async function openTerminal({ width, height }: Size, folder: string): Promise<Pty> {
   const pty = openPty();
   onTestFinished(() => pty.close());
@@ -171,15 +214,17 @@ async function openTerminal({ width, height }: Size, folder: string): Promise<Pt
 }
 
 /** The clone has no build, so its launcher builds the edited sources, as it does for a student. */
-function createEditedClone(folder: string, { path, oldLine, newLine }: NonNullable<Experiment['edit']>): void {
+function createEditedClone(folder: string, ...edits: readonly NonNullable<Experiment['edit']>[]): void {
   for (const input of BUILD_INPUTS) cpSync(join(ROOT, input), join(folder, input), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
   execFileSync('git', ['init', '--quiet'], { cwd: folder });
-  execFileSync('git', ['add', path], { cwd: folder });
 
-  const lines = readPage(path).split('\n');
-  expect(lines.filter((line) => line === oldLine)).toHaveLength(1);
-  writeFileSync(join(folder, path), lines.with(lines.indexOf(oldLine), newLine).join('\n'));
+  for (const { path, oldLine, newLine } of edits) {
+    execFileSync('git', ['add', path], { cwd: folder });
+    const lines = readPage(path).split('\n');
+    expect(lines.filter((line) => line === oldLine)).toHaveLength(1);
+    writeFileSync(join(folder, path), lines.with(lines.indexOf(oldLine), newLine).join('\n'));
+  }
 }
 
 async function playStep(student: Student, { name, actions, quotes }: Step): Promise<void> {
@@ -290,10 +335,10 @@ async function typeCommand({ pty }: Student, command: string): Promise<void> {
   await pollScreen(pty, `the prompt with ${command}`, (screen) => screen.includes(`: ${command}█`));
   pty.sendKeys('Enter');
 
-  // In a pause, a write goes no further than the leader's log, and its AppendEntries wait for a step.
+  // In a pause, a write or a change of members goes no further than the leader's log, and its AppendEntries wait.
   const hasEnded = (screen: string): boolean =>
     !screen.includes('Esc cancel') &&
-    (isPaused(screen) && command.startsWith('set ')
+    (isPaused(screen) && /^(?:set|replace) /.test(command)
       ? showsQuotes(screen, ['next … entries='])
       : !screen.includes(`${command} …`));
   await pollScreen(pty, `the effect of ${command}`, (screen) => hasEnded(screen) && hasSettled(screen));

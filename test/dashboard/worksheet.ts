@@ -1,7 +1,6 @@
 /**
- * Reads src/guides/worksheet.md, more-experiments.md and paper-experiments.md as a student does. In a numbered step,
- * each code span is something to do. In the answer with the same number, each code span is a quotation from the
- * screen.
+ * Reads src/guides/worksheet.md and the later pages of experiments as a student does. In a numbered step, each code
+ * span is something to do. In the answer with the same number, each code span is a quotation from the screen.
  */
 
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
@@ -35,9 +34,10 @@ export interface Experiment {
 }
 
 const [INTRODUCTION = '', ...WORKSHEET_SECTIONS] = readPage('src/guides/worksheet.md').split(/^## /m);
-const [EXTRA_INTRODUCTION = '', ...EXTRA_SECTIONS] = readPage('src/guides/more-experiments.md').split(/^## /m);
-const [PAPER_INTRODUCTION = '', ...PAPER_SECTIONS] = readPage('src/guides/paper-experiments.md').split(/^## /m);
-const SECTIONS = [...WORKSHEET_SECTIONS, ...EXTRA_SECTIONS, ...PAPER_SECTIONS];
+const LATER_PAGES = ['more', 'paper', 'store'].map((name) =>
+  readPage(`src/guides/${name}-experiments.md`).split(/^## /m),
+);
+const SECTIONS = [...WORKSHEET_SECTIONS, ...LATER_PAGES.flatMap((page) => page.slice(1))];
 
 const [, COLUMNS, ROWS] = /at least (\d+)×(\d+) cells/.exec(INTRODUCTION) ?? [];
 /** The smallest terminal in which the worksheet claims to be possible. */
@@ -54,7 +54,7 @@ export const PREPARATION: readonly Action[] = parseActions(
 );
 
 /** The later pages repeat the preparation. */
-export const EXTRA_PREPARATIONS: readonly (readonly Action[])[] = [EXTRA_INTRODUCTION, PAPER_INTRODUCTION].map((text) =>
+export const EXTRA_PREPARATIONS: readonly (readonly Action[])[] = LATER_PAGES.map(([text = '']) =>
   parseActions(text.slice(text.indexOf('Prepare each'))),
 );
 
