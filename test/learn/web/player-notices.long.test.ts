@@ -1,6 +1,7 @@
 /** Tests the notices, predictions and replays of the player in lessons that take long to play. */
 
 import { afterEach, describe, expect, test } from 'vitest';
+import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution, expectLinkReopensRun } from './players.ts';
@@ -58,6 +59,50 @@ describe('a level', () => {
   });
 });
 
+describe('free play', () => {
+  test.each(['crash n9', 'set x 1 via n9', 'remove n9'])(
+    'refuses "%s" in the past and in the present, and keeps the run',
+    async (command) => {
+      const player = await openPlayer('free');
+      player.setPlaying(false);
+      const startMs = player.view.nowMs;
+      for (const move of ['crash n2', 'crash n4', 'set x 1']) await player.runCommand(move);
+      const { endMs, lastOutcome } = player.view;
+      const { playthrough } = defined(player.saveRun(), 'run');
+
+      for (const nowMs of [startMs, endMs]) {
+        player.seek(nowMs);
+        await player.runCommand(command);
+        expect(player.view).toMatchObject({ nowMs, endMs, lastOutcome, moveCount: 3 });
+        expect(player.view.notice).toMatch(/n(?:ode )?9/);
+        expect(player.saveRun()?.playthrough).toEqual(playthrough);
+      }
+
+      player.seek(startMs);
+      await player.runCommand('crash n5');
+      expect(player.saveRun()?.playthrough.commands.map(({ text }) => text)).toEqual(['crash n2', 'crash n5']);
+    },
+  );
+
+  test('keeps the outcome of the newest write when an older one times out', async () => {
+    const player = await openPlayer('free');
+    player.setPlaying(false);
+    const follower = player.view.trace.at(-1)?.servers.find(({ role }) => role === 'follower')?.id;
+    for (const move of [`isolate n${follower}`, `set x 1 via n${follower}`, 'set y 2']) await player.runCommand(move);
+    await player.executor.time.runFor(30_000, () => false);
+    expect(player.view.lastOutcome).toMatch(/^`set y 2` → ok/);
+  });
+});
+
 describe('a shared link', () => {
+  test.each([').', '%5D'])('of a level may end with "%s"', async (end) => {
+    const source =
+      '# Away\n# cluster: 3 nodes\n# tools: crash\n# text: Stop it.\n# goal: n1 crashed\n# hint: Select it.\n# why: It is down.\n# solution\ncrash n1';
+    for (const fragment of ['no-majority', await createLevelFragment(source)]) {
+      const player = await openPlayer(fragment + end);
+      expect(player.view).toMatchObject({ notice: '', scene: { urlFragment: fragment } });
+    }
+  });
+
   test('reopens the same run of the scene "free"', () => expectLinkReopensRun('free'));
 });

@@ -108,6 +108,10 @@ export class Run {
   async runCommand(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
     const { result: pendingResult } = await this.executor.begin(action);
     await waitForNextLine(action, pendingResult);
+    // A change may fail later and still be a move, but not one that is invalid at once, such as `remove n9`.
+    await Promise.race([pendingResult, Promise.resolve()]).catch((error: unknown) => {
+      if (error instanceof OxideError && error.code === 'bad_request') throw error;
+    });
     this.commands = [...this.commands, ...this.executor.time.commands().slice(-1)];
     return { result: pendingResult };
   }

@@ -51,13 +51,18 @@ const FREE_PLAY: LessonSetup = {
   text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
 };
 
+/** Removes what was copied with a link from the sentence around it, such as a full stop or a bracket. */
+export function trimPunctuation(fragment: string): string {
+  return fragment.replace(/(?:[.,;:!?)\]}>'"]|%(?:22|29|3e|5d)){1,8}$/i, '');
+}
+
 /**
  * Returns the scene that a fragment names, and the shared run if the fragment contains one.
  *
  * @throws OxideError that says what is wrong with the link
  */
 export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
-  const [sceneFragment = '', runText, moment] = fragment.split(RUN_SEPARATOR, 3);
+  const [sceneFragment = '', runText, moment] = trimPunctuation(fragment).split(RUN_SEPARATOR, 3);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
 
