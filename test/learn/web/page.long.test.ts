@@ -223,6 +223,75 @@ describe('the page', NEEDS_CHROMIUM, () => {
     },
   );
 
+  test('names the rule in a verdict only if the answer depends on it', async () => {
+    const page = await openPage('', { reducedMotion: 'reduce' });
+    const ruleFreeTitles: string[] = [];
+    for (const { name, title } of ALL_SECTIONS.filter(({ rerun }) => rerun !== undefined)) {
+      await page.goto(`${PAGE.href}#${name}`);
+      const section = page.locator(`#${name}`);
+      await section.getByRole('button', { name: 'Show me' }).click();
+      await section.getByRole('button', { name: 'Turn rule on' }).click();
+      await section.locator('.rule-mark:not(.off)').waitFor();
+      if (!(await section.locator('.outcome').innerText()).includes('With the rule off')) ruleFreeTitles.push(title);
+    }
+    expect(ruleFreeTitles).toEqual(['Which log wins?', 'Reading from a leader']);
+  });
+
+  test('on the smallest phone, has room for the slider, and opens Contents at the marked section', async () => {
+    const options = { ...PHONE, viewport: { width: 320, height: 568 }, reducedMotion: 'reduce' } as const;
+    const page = await openPage('pre-vote', options, installIsInView);
+    const section = page.locator('#pre-vote');
+    await section.getByRole('button', { name: 'Show me' }).tap();
+    await section.getByRole('button', { name: 'Turn rule on' }).waitFor();
+    expect((await section.getByRole('slider').boundingBox())?.width).toBeGreaterThan(200);
+
+    await section.getByRole('button', { name: 'Contents' }).tap();
+    expect(await page.evaluate(isPartInView, 'dialog .here')).toBe(true);
+  });
+
+  test.each([
+    ['no-op', '#no-op [type=range]'],
+    ['free', 'footer [type=range]'],
+  ])('in %s, leaves the keys with Alt, Ctrl or Cmd to the browser', async (fragment, selector) => {
+    const page = await openPage(fragment, { reducedMotion: 'reduce' });
+    if (fragment === 'no-op') await page.locator('#no-op').getByRole('button', { name: 'Show me' }).click();
+    const slider = page.locator(`${selector}:enabled`);
+    await slider.focus();
+    const before = await slider.inputValue();
+    for (const key of ['Alt+ArrowLeft', 'Meta+ArrowLeft', 'Control+PageDown']) {
+      await page.keyboard.press(key);
+      expect(await slider.and(page.locator(':focus')).inputValue(), key).toBe(before);
+    }
+
+    await page.keyboard.press('ArrowLeft');
+    await expect.poll(() => slider.inputValue()).not.toBe(before);
+  });
+
+  test('takes a double click on the last hint as one, and reports a violation only from its moment on', async () => {
+    const level = defined(
+      LEVELS.find(({ name }) => name === 'figure-8'),
+      'Figure 8',
+    );
+    const page = await openPage(level.name, { reducedMotion: 'reduce' });
+    const hintButton = page.locator('[aria-busy=false] [data-hint]');
+    for (const _ of level.hints) await hintButton.dblclick({ delay: 50 });
+    expect(await hintButton.innerText()).toBe('Reveal');
+    expect(await page.locator('.goal small').innerText()).toContain('0 moves');
+
+    while ((await page.locator('.app[aria-busy=false]').getAttribute('data-solved')) === 'false') {
+      await hintButton.click();
+    }
+    const verdict = page.locator('header .verdict:not(.off)');
+    expect(await verdict.innerText()).toBe('Leader Completeness violated');
+    await page.getByRole('slider').press('Home');
+    await expect.poll(() => verdict.innerText()).toBe('All 5 safety properties hold');
+    await verdict.click();
+    expect(await page.getByRole('dialog').innerText()).not.toContain('is violated');
+    await click(page, 'Close');
+    await page.getByRole('slider').press('End');
+    await expect.poll(() => verdict.innerText()).toBe('Leader Completeness violated');
+  });
+
   test('lets the reader stop and revive the cluster of five servers', async () => {
     const page = await openPage('five-servers');
     await page.locator('#five-servers .figure[aria-busy=false]').waitFor();

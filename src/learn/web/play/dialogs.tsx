@@ -1,7 +1,7 @@
 /** The dialogs of the page: the list of levels, the safety properties, the glossary and the link to a run. */
 
 import { type ReactNode, useEffect, useState } from 'react';
-import type { Frame } from '../../../sim/trace/trace.ts';
+import type { Frame, Violation } from '../../../sim/trace/trace.ts';
 import { GLOSSARY } from '../../lessons/glossary.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule, PROPERTIES } from '../../lessons/rules.ts';
@@ -19,6 +19,8 @@ export interface PanelProps {
   readonly scene: Scene;
   /** The frame that is shown. */
   readonly frame: Frame;
+  /** The violation of the run, unless a moment before it is shown. */
+  readonly shownViolation: Violation | undefined;
   /** The names of the solved levels. */
   readonly solvedLessons: readonly string[];
   readonly onDialogChange: (name: DialogName | undefined) => void;
@@ -46,7 +48,13 @@ const DIALOGS = {
 } as const;
 
 function showModal(dialog: HTMLDialogElement | null): void {
-  dialog?.showModal();
+  if (dialog === null) return;
+  dialog.showModal();
+
+  // On a phone, a list is longer than its dialog.
+  const marked = dialog.querySelector<HTMLElement>('.here');
+  const isBelowEdge = marked !== null && marked.offsetTop + marked.offsetHeight > dialog.clientHeight;
+  if (isBelowEdge) dialog.scrollTop = marked.offsetTop - dialog.clientHeight / 2;
 }
 
 /** Shows one of the dialogs of a level or of free play. */
@@ -110,7 +118,7 @@ export function LevelList({ scene, solvedLessons }: { scene?: Scene; solvedLesso
   ));
 }
 
-function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNode {
+function Safety({ scene: { lesson }, shownViolation: violation }: PanelProps): ReactNode {
   const rule = lesson.mutantName === undefined ? undefined : describeRule(lesson.mutantName);
   const texts = [
     violation && `**${violation.property} is violated.** ${violation.text}`,

@@ -11,7 +11,7 @@ import { getLecturePlace } from '../common/lecture-address.ts';
 import { wrapText } from '../common/prose.tsx';
 import type { PanelProps } from './dialogs.tsx';
 
-export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
+export function Header({ scene, shownViolation: violation, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
   const { mutantName, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialogChange('safety');

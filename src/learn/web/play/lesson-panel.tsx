@@ -1,6 +1,6 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
 
-import { type ReactNode, useEffect, useRef } from 'react';
+import { type MouseEvent, type ReactNode, useEffect, useRef } from 'react';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
@@ -189,13 +189,16 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
 
 /** The buttons are keyed by position, so that the main button keeps the focus when its label and action change. */
 function renderButton([label, target, attributes]: LessonButton, i: number): ReactNode {
+  // A click may put another action under the pointer, as "Reveal" after the last hint, which discards the moves.
+  const isRepeatable = ['Undo', 'Run', 'Pause'].includes(label);
+  const press = ({ detail: clickCount }: MouseEvent): void => {
+    if (clickCount > 1 && !isRepeatable) return;
+    if (typeof target === 'string') location.assign(`#${target}`);
+    else void target();
+  };
+
   return (
-    <button
-      key={i}
-      className={i === 0 ? 'primary' : ''}
-      {...attributes}
-      onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}
-    >
+    <button key={i} className={i === 0 ? 'primary' : ''} {...attributes} onClick={press}>
       {wrapText(label)}
     </button>
   );
