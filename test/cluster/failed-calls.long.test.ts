@@ -136,6 +136,15 @@ describe('reset()', () => {
       await expectReset(cluster, 'n2 voter, n3 voter, n4 voter');
     }));
 
+  test('founds another cluster if most nodes of such a new cluster were wiped once more', () =>
+    runOnCluster(async (cluster) => {
+      for (const node of cluster.nodes) await node.wipe();
+      for (const node of cluster.nodes) await node.restart();
+      await sleepFor(cluster.time, 2000);
+      for (const id of [1, 2]) await cluster.node(id).wipe();
+      await expectReset(cluster, INITIAL_NODES);
+    }));
+
   test('accepts a new cluster that the test has founded itself', () =>
     runOnCluster(async (cluster) => {
       for (const node of cluster.nodes) await node.wipe();

@@ -152,16 +152,35 @@ describe('Cluster.removeNode()', () => {
     expect(cluster.nodes).toHaveLength(2);
   });
 
-  test('counts a removed node for the quorum if wiped nodes begin again with the first configuration', async () => {
+  test('counts a removed node for the quorum if wiped nodes wait for it, as the first configuration says', async () => {
     const cluster = await startCluster({ nodes: 4 });
     await cluster.removeNode(4);
     await until('the view shows the removal', () => cluster.view().quorum === 2);
 
     for (const node of cluster.nodes) await node.wipe();
     for (const node of cluster.nodes) await node.restart();
-    await cluster.leader();
-    expect(cluster.view()).toMatchObject({ runningCount: 3, quorum: 3 });
+    await until('all nodes wait for the removed one', () =>
+      cluster.view().nodes.every(({ status }) => status?.problems.join().includes('waits for n4: ')),
+    );
+    expect(cluster.view()).toMatchObject({ leader: 0, runningCount: 3, quorum: 3 });
   });
+});
+
+test('a new cluster needs only a majority from its start on, but a wiped node waits for all others', async () => {
+  const cluster = await startCluster({ nodes: 3 });
+  await Promise.all(cluster.nodes.map((node) => node.crash()));
+  for (const id of [1, 2]) await cluster.node(id).restart();
+  await cluster.client().set('k', 'v');
+
+  await cluster.node(1).crash();
+  await cluster.node(2).wipe();
+  for (const id of [2, 3]) await cluster.node(id).restart();
+  await until('the wiped node waits or is refused', () =>
+    /waits for n1|is refused by n3/.test(cluster.view().nodes[1]?.status?.problems.join() ?? ''),
+  );
+
+  await cluster.node(1).restart();
+  expect(await cluster.client({ node: 1 }).getText('k')).toBe('v');
 });
 
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
