@@ -6,6 +6,7 @@ import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFi
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { EXIT } from '../src/cli/failure.ts';
 import type { ClusterClient } from '../src/client/api.ts';
 import { connect } from '../src/client/connect.ts';
 import { LOCK_QUEUE_PREFIX } from '../src/client/sharding/reserved-keys.ts';
@@ -287,20 +288,20 @@ describe('after a loss of files', requireLinux('bash'), () => {
     expect(await readData(`127.0.0.1:${firstPort + 1}`)).toEqual(data);
   });
 
-  test('status fails while a member rejects the leader, although a store that has taken a write serves on', async () => {
+  test('a majority that comes back without its directories begins no second store', async () => {
     const machines = await runWithServers(readBlock('machines'));
     const peersFile = `${getMachineDirectory(3)}/peers.json`;
     await expect.poll(() => readFileSync(peersFile, 'utf8').match(/dataDirectoryId/g)).toHaveLength(2);
     await Promise.all(machines.map((machine) => machine.stop('SIGKILL')));
     for (const id of [1, 2]) rmSync(getMachineDirectory(id), { recursive: true });
     for (const id of [1, 2]) await runWithServers(getMachineCommand(id));
-    expect(await run('set', 'x', '1')).toMatchObject({ code: 0 });
+    const waiting = { code: 1, out: expect.stringMatching(/n1 n2: It has no data, and waits for n3 at .* --join/) };
+    await expect.poll(() => run('status')).toMatchObject(waiting);
+    expect(await run('set', 'x', '1', '--timeout', '2s')).toMatchObject({ code: EXIT.unavailable });
 
     await runWithServers(getMachineCommand(3));
-    await expect.poll(() => run('status')).toMatchObject({ code: 1, err: expect.stringContaining('lost their data') });
-    // A rejected follower forwards nothing, so the client needs both addresses.
-    const endpoints = `${storeAddress},127.0.0.1:${firstPort + 1}`;
-    expect(await runInProcess(['set', 'x', '2', '-e', endpoints])).toMatchObject({ code: 0 });
+    const refused = { code: 1, out: expect.stringContaining('Too many voters have lost their data') };
+    await expect.poll(() => run('status')).toMatchObject(refused);
   });
 });
 
