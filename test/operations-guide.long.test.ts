@@ -290,8 +290,7 @@ describe('after a loss of files', requireLinux('bash'), () => {
 
   test('a majority that comes back without its directories begins no second store', async () => {
     const machines = await runWithServers(readBlock('machines'));
-    const peersFile = `${getMachineDirectory(3)}/peers.json`;
-    await expect.poll(() => readFileSync(peersFile, 'utf8').match(/dataDirectoryId/g)).toHaveLength(2);
+    await fill(`127.0.0.1:${firstPort + 2}`);
     await Promise.all(machines.map((machine) => machine.stop('SIGKILL')));
     for (const id of [1, 2]) rmSync(getMachineDirectory(id), { recursive: true });
     for (const id of [1, 2]) await runWithServers(getMachineCommand(id));
