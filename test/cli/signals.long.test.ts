@@ -3,11 +3,13 @@
  * These tests signal the real command, and some of them go through the real npx.
  */
 
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { defined } from '../../src/lib/assert.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requirePrograms } from '../support/requirements.ts';
@@ -187,4 +189,29 @@ test('under npx, the first signal after the end of the parent is no second reque
   await expectLine(0, 'orphaned', () => npx.kill('SIGTERM'));
   await sendAt(1000, 'SIGTERM');
   await expectOrderlyEnd();
+});
+
+/** Expects that the command has not begun to shut down, although its parent has been gone for several polls. */
+async function expectToOutlive(npx: ChildProcess): Promise<void> {
+  await until('npx has ended', () => npx.exitCode !== null || npx.signalCode !== null);
+  await sleep(1000);
+  expect(readLog()).not.toContain('held');
+  await sendAt(0, 'SIGTERM');
+  await expectOrderlyEnd();
+}
+
+test('under nohup and npx, a store outlives the SIGHUP that ends its parent', requirePrograms('setsid'), async () => {
+  const npx = await start('serve', (line) => ['setsid', 'nohup', 'npx', '--call', `${line}; exit`]);
+  // A shell sends SIGHUP to the process group of each job when its terminal is closed.
+  process.kill(-defined(npx.pid, 'the id of npx'), 'SIGHUP');
+  await expectToOutlive(npx);
+});
+
+test('a store outlives the script that has started it under npx', async () => {
+  const npx = await start('serve', (line) => {
+    writeFileSync(join(folder, 'setup.sh'), `${line} &\nuntil [ -e done ]; do sleep 0.1; done\n`);
+    return ['npx', '--call', 'sh setup.sh'];
+  });
+  writeFileSync(join(folder, 'done'), '');
+  await expectToOutlive(npx);
 });
