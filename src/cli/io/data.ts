@@ -1,6 +1,6 @@
 /** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
 
-import { decodeUtf8Lossy, decodeUtf8, toBase64, encodeUtf8 } from '../../lib/bytes.ts';
+import { decodeBase64, decodeUtf8Lossy, decodeUtf8, toBase64, encodeUtf8 } from '../../lib/bytes.ts';
 import { sanitize } from '../../lib/text.ts';
 import { LIMITS } from '../../net/protocol.ts';
 import type { Context } from '../command.ts';
@@ -54,7 +54,7 @@ function checkWellFormed(text: string, label: string): string {
 }
 
 function fromBase64(text: string, label: string): Uint8Array {
-  const isBase64 = text.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(text);
-  if (!isBase64) throw new UsageError(`${label} is not base64`);
-  return new Uint8Array(Buffer.from(text, 'base64'));
+  const bytes = decodeBase64(text);
+  if (bytes === undefined) throw new UsageError(`${label} is not base64`);
+  return bytes;
 }

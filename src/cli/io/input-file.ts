@@ -4,12 +4,14 @@
 
 import { createReadStream, existsSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { concatBytes } from '../../lib/bytes.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import type { Context } from '../command.ts';
 import { CommandError, UsageError } from '../failure.ts';
 
 const STREAM_BYTES_MAX = 1_073_741_824;
+const CHUNK_BYTES = 65_536;
 
 /** Reads a stream to its end. Rejects with `too_large` as soon as it exceeds `bytesMax`. */
 export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number): Promise<Uint8Array> {
@@ -31,6 +33,30 @@ export async function readIfStream(path: string, action: string, context: Contex
     return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);
   } catch (error) {
     throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
+  }
+}
+
+/** Yields the content of a file, or else `pipedBytes`, which {@link readIfStream} has returned for it. */
+export async function* readChunks(
+  path: string,
+  pipedBytes: Uint8Array | undefined,
+  action: string,
+): AsyncGenerator<Uint8Array> {
+  if (pipedBytes === undefined) {
+    try {
+      for await (const chunk of createReadStream(path)) {
+        const bytes: unknown = chunk;
+        if (bytes instanceof Uint8Array) yield bytes;
+      }
+    } catch (error) {
+      throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
+    }
+  } else {
+    // A signal is handled only between two turns of the event loop.
+    for (let offset = 0; offset < pipedBytes.length; offset += CHUNK_BYTES) {
+      await yieldToEventLoop();
+      yield pipedBytes.subarray(offset, offset + CHUNK_BYTES);
+    }
   }
 }
 

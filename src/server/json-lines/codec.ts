@@ -56,7 +56,7 @@ import {
   createRangeQuery,
   createLockTxn,
 } from '../../kv/operation.ts';
-import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
+import { toLatin1, decodeBase64, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
@@ -95,12 +95,8 @@ const SCAN_LIMIT_DEFAULT = 1000;
 
 const anyText = expectText();
 
-/** Accepts only canonical base64, because Node's decoder would skip invalid characters. */
-const base64: Validator<Uint8Array> = (value, name) => {
-  const bytes = Buffer.from(anyText(value, name), 'base64');
-  if (bytes.toString('base64') !== value) throwValidationError(value, name, 'canonical base64');
-  return new Uint8Array(bytes); // Copy, because small buffers are views of Node's shared pool.
-};
+const base64: Validator<Uint8Array> = (value, name) =>
+  decodeBase64(anyText(value, name)) ?? throwValidationError(value, name, 'canonical base64');
 const plainText: Validator<Uint8Array> = (value, name) => encodeUtf8(anyText(value, name));
 
 function limitSize<T>(
