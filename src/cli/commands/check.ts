@@ -1,23 +1,18 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
 
-import { createReadStream } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '@commander-js/extra-typings';
 import { unreachable } from '../../lib/assert.ts';
-import { getErrorMessage } from '../../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { formatTable, formatCount } from '../../lib/units.ts';
 import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { ExplanationLine } from '../../sim/linearizability/explanation.ts';
-import {
-  formatOperation,
-  HISTORY_LIMITS,
-  HistoryError,
-  HistoryReader,
-  type Operation,
-} from '../../sim/linearizability/history.ts';
+import { formatOperation, HistoryError, HistoryReader, type Operation } from '../../sim/linearizability/history.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { rejectDirectory } from '../io/input-file.ts';
+import { describeNonJsonLines } from '../io/file-form.ts';
+import { readChunks, readIfStream, rejectDirectory } from '../io/input-file.ts';
 import { ProgressLine } from '../io/progress.ts';
 import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
 
@@ -47,7 +42,7 @@ function declareSyntax(command: Command) {
     .argument('<HISTORY>')
     .option(
       '--budget-ms <N>',
-      `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which can take minutes on a hard history)`,
+      `Time limit of the whole run, at which it prints what is known (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which can take minutes on a hard history)`,
       createIntegerParser(1, 86_400_000),
     )
     .option('--json', 'Print one JSON document');
@@ -63,11 +58,19 @@ export function defineCommand(command: Command, context: CommandContext): void {
 async function runCheck(path: string, flags: CheckFlags, context: Context): Promise<number> {
   const { budgetMs } = flags;
   const progress = new ProgressLine(context, flags);
-  const history = await readHistory(path, context, progress).catch((error: unknown) => {
+  const deadlineMs = performance.now() + (budgetMs ?? Infinity);
+  const reader = new HistoryReader();
+  const history = await readHistory(path, { reader, deadlineMs, progress }, context).catch((error: unknown) => {
     progress.clear();
     throw convertReadError(error);
   });
-  const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
+  if (history === undefined) {
+    progress.clear();
+    if (flags.json) context.out.json({ result: 'undecided', operations: reader.operationCount, keys: [], steps: 0 });
+    else context.out.line('Undecided: the time ran out while the history was read. Give a larger --budget-ms');
+    return EXIT_CODES.undecided;
+  }
+
   const result = checkHistory(history, {
     stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
     shouldStop: () => performance.now() > deadlineMs,
@@ -79,27 +82,39 @@ async function runCheck(path: string, flags: CheckFlags, context: Context): Prom
   return EXIT_CODES[result.kind];
 }
 
-async function readHistory(path: string, context: Context, progress: ProgressLine): Promise<readonly Operation[]> {
-  const reader = new HistoryReader();
-  if (path === '-') {
-    reader.push(await context.readStdin(HISTORY_LIMITS.bytesMax));
-    return reader.finish();
-  }
+/** Returns undefined if the deadline comes before the end of the input. */
+async function readHistory(
+  path: string,
+  options: { readonly reader: HistoryReader; readonly deadlineMs: number; readonly progress: ProgressLine },
+  context: Context,
+): Promise<readonly Operation[] | undefined> {
+  const { reader, deadlineMs, progress } = options;
   rejectDirectory(path);
-  for await (const chunk of createReadStream(path)) {
-    const bytes: unknown = chunk;
-    if (bytes instanceof Uint8Array) reader.push(bytes);
+  const pipedBytes = await waitUntil(deadlineMs, readIfStream(path, 'read history', context));
+  if (pipedBytes === 'late') return undefined;
+
+  let isFirstChunk = true;
+  for await (const chunk of readChunks(path, pipedBytes, 'read history')) {
+    const problem = isFirstChunk ? describeNonJsonLines(chunk) : undefined;
+    if (problem !== undefined) throw new CommandError('bad_request', `Cannot read history: ${problem}`);
+    if (!isFirstChunk && performance.now() > deadlineMs) return undefined;
+    isFirstChunk = false;
+    reader.push(chunk);
     progress.show(`Read ${reader.operationCount} operations`);
   }
   return reader.finish();
 }
 
-/** Converts a read error or a parse error to a {@link CommandError}. Returns any other error unchanged. */
+async function waitUntil<T>(deadlineMs: number, work: Promise<T>): Promise<T | 'late'> {
+  if (deadlineMs === Infinity) return await work;
+  const timeout = sleep(Math.max(0, deadlineMs - performance.now()), 'late' as const, { ref: false });
+  return await Promise.race([work, timeout]);
+}
+
+/** Gives a read error or a parse error its exit code. Returns any other error unchanged. */
 function convertReadError(error: unknown): unknown {
-  const isSystemError = error instanceof Error && 'syscall' in error;
-  if (!(error instanceof HistoryError || error instanceof UsageError) && !isSystemError) return error;
-  const message = isSystemError ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
-  return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
+  if (![HistoryError, UsageError, CommandError, OxideError].some((kind) => error instanceof kind)) return error;
+  return new CommandError('bad_request', getErrorMessage(error), { cause: error, exitCode: EXIT_MALFORMED });
 }
 
 function convertResultToJson(result: CheckResult, history: readonly Operation[]): object {
@@ -142,6 +157,7 @@ function formatResult(result: CheckResult, history: readonly Operation[]): reado
     }
     case 'violation': {
       const { explanation, keys } = result;
+      if (explanation.lines.length === 0) return [`Not linearizable: ${formatKeys(keys)}`, explanation.reason];
       const shownLines = formatExplanation(explanation.lines.slice(0, EXPLANATION_LINES_MAX), history);
       const omittedCount = explanation.lines.length - EXPLANATION_LINES_MAX;
       return [

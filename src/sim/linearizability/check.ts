@@ -16,7 +16,7 @@ interface CheckOptions {
   readonly initialState?: InitialState;
   /** The maximum total number of search steps. The result for a given history and limit is deterministic. */
   readonly stepsMax?: number;
-  /** Polled periodically. Returning true ends the check with `undecided`, unless a violation was already found. */
+  /** Polled periodically. Returning true ends the check with `undecided`, or cuts the explanation of a violation short. */
   readonly shouldStop?: () => boolean;
   /** Called after each group of keys with the number of operations checked so far. */
   readonly onProgress?: (checkedCount: number) => void;
@@ -61,7 +61,13 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
         return {
           kind: 'violation',
           keys,
-          explanation: explainViolation({ operations, searchStepCount: result.steps, history, initialState }),
+          explanation: explainViolation({
+            operations,
+            searchStepCount: result.steps,
+            history,
+            initialState,
+            shouldStop,
+          }),
         };
       }
       if (result?.kind === 'linearizable') {

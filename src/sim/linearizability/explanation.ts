@@ -4,6 +4,7 @@
  */
 
 import { at, unreachable } from '../../lib/assert.ts';
+import { formatCount } from '../../lib/units.ts';
 import { type InitialState, compileHistory, type CompiledHistory } from './compile.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { findDeadEnd } from './search.ts';
@@ -11,7 +12,7 @@ import { shrink, type CandidateOperation, type ShrunkHistory } from './shrink.ts
 
 /** Why a history is not linearizable. */
 export interface Explanation {
-  /** The operations that show the violation, in the order of their starts. */
+  /** The operations that show the violation, in the order of their starts. It is empty if they are too many. */
   readonly lines: readonly ExplanationLine[];
   /** One or more sentences without the final period. They refer to the elements of `lines` as `#1`, `#2` and so on. */
   readonly reason: string;
@@ -34,16 +35,30 @@ interface Violation {
   readonly searchStepCount: number;
   /** The whole history, including failed operations. It is searched for the operation that wrote a given value. */
   readonly history: readonly Operation[];
+  /** Polled periodically. Returning true ends the explanation with what is known. */
+  readonly shouldStop: () => boolean;
 }
 
-export function explainViolation({ operations, initialState, searchStepCount, history }: Violation): Explanation {
-  const shrunkHistory = shrink(operations, searchStepCount, initialState);
+/** Nobody can follow an order of more operations, and describing it takes quadratic time. */
+const EXPLAINED_OPERATIONS_MAX = 1000;
+
+export function explainViolation(violation: Violation): Explanation {
+  const { operations, initialState, searchStepCount, history, shouldStop } = violation;
+  const shrunkHistory = shrink(operations, searchStepCount, initialState, shouldStop);
+  const { candidates } = shrunkHistory;
   // A read of a value that no operation wrote is a violation only if the keys were initially absent.
   const simpleExplanation =
-    initialState === 'empty' ? findUnexplainedValue(shrunkHistory.candidates, history) : undefined;
-  return (
-    simpleExplanation ?? { lines: shrunkHistory.candidates.map(createLine), reason: describeDeadEnd(shrunkHistory) }
-  );
+    initialState === 'empty' && !shouldStop() ? findUnexplainedValue(candidates, history) : undefined;
+  if (simpleExplanation !== undefined) return simpleExplanation;
+
+  const isShort = candidates.length <= EXPLAINED_OPERATIONS_MAX;
+  const lines = isShort ? candidates.map(createLine) : [];
+  const deadEndText = isShort && !shouldStop() ? describeDeadEnd(shrunkHistory, shouldStop) : undefined;
+  if (deadEndText !== undefined) return { lines, reason: deadEndText };
+
+  const subject = `${isShort ? 'these ' : ''}${formatCount(candidates.length, 'operation')}`;
+  const limitText = shouldStop() ? '. The time ran out before a better explanation was found' : '';
+  return { lines, reason: `No order of ${subject} fits their responses${limitText}` };
 }
 
 function createLine({ original, weakened }: CandidateOperation): ExplanationLine {
@@ -93,6 +108,7 @@ function findUnexplainedValue(
   candidates: readonly CandidateOperation[],
   history: readonly Operation[],
 ): Explanation | undefined {
+  const writersByWrite = indexWriters(candidates, history);
   for (const candidate of candidates) {
     const { original, weakened } = candidate;
     if (original.outcome !== 'ok') continue;
@@ -101,10 +117,12 @@ function findUnexplainedValue(
       const earlierSteps = listSteps(weakened.action).slice(0, index);
       if (value === undefined || earlierSteps.some((earlier) => earlier.key === step.key)) continue;
 
-      const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
-      const effectiveWriters = writers.filter(hasEffect);
-      if (effectiveWriters.some(({ start }) => start <= (original.end ?? start))) continue;
+      const allWriters = writersByWrite.get(step.key)?.get(value) ?? [];
+      const isInTime = (other: Operation): boolean => other.start <= (original.end ?? other.start);
+      if (allWriters.some((other) => other !== original && hasEffect(other) && isInTime(other))) continue;
 
+      const writers = allWriters.filter((other) => other !== original);
+      const effectiveWriters = writers.filter(hasEffect);
       const [writer] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
       const writerCandidates = writer === undefined ? [] : [{ original: writer, weakened: writer }];
       const shownCandidates = [candidate, ...writerCandidates].toSorted((a, b) => byStart(a.original, b.original));
@@ -145,20 +163,33 @@ function getRequiredValue(step: Step): string | undefined {
   return step.kind === 'cas' && step.swapped === true ? step.expected : undefined;
 }
 
-function canWrite({ action }: Operation, key: string, value: string): boolean {
-  return listSteps(action).some(
-    (step) => (step.kind === 'set' || step.kind === 'cas') && step.key === key && step.value === value,
-  );
+/** Lists the operations that may have written each value of each key that the candidates use. */
+function indexWriters(
+  candidates: readonly CandidateOperation[],
+  history: readonly Operation[],
+): ReadonlyMap<string, ReadonlyMap<string, readonly Operation[]>> {
+  const keys = new Set(candidates.flatMap(({ weakened }) => listSteps(weakened.action).map(({ key }) => key)));
+  const index = new Map(Array.from(keys, (key) => [key, new Map<string, Operation[]>()]));
+  for (const operation of history) {
+    for (const step of listSteps(operation.action)) {
+      const writersByValue = index.get(step.key);
+      if (writersByValue === undefined || (step.kind !== 'set' && step.kind !== 'cas')) continue;
+      const writers = writersByValue.get(step.value) ?? [];
+      writers.push(operation);
+      writersByValue.set(step.value, writers);
+    }
+  }
+  return index;
 }
 
 const DEAD_END_SEARCH_STEPS_MAX = 500_000;
 
-/** Describes the longest valid order, and why no operation can come next. */
-function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
+/** Describes the longest valid order, and why no operation can come next. Returns undefined if that takes too long. */
+function describeDeadEnd({ candidates, initialState }: ShrunkHistory, shouldStop: () => boolean): string | undefined {
   const operations = candidates.map(({ weakened }) => weakened);
   const compiled = compileHistory(operations, initialState);
-  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_SEARCH_STEPS_MAX });
-  if (deadEnd === undefined) return `No order of these ${candidates.length} operations fits their responses`;
+  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_SEARCH_STEPS_MAX, shouldStop });
+  if (deadEnd === undefined) return undefined;
 
   const formatLineNumber = (index: number): string => {
     const operation = compiled.operations[index]?.originalOperation;

@@ -44,10 +44,16 @@ export interface ShrunkHistory {
  * Shrinks a set of operations that is not linearizable.
  *
  * @param steps the number of steps of the check that found the violation
+ * @param shouldStop is polled periodically. Returning true ends the shrinking with what it has achieved so far.
  */
-export function shrink(operations: readonly Operation[], steps: number, initialState: InitialState): ShrunkHistory {
+export function shrink(
+  operations: readonly Operation[],
+  steps: number,
+  initialState: InitialState,
+  shouldStop: () => boolean,
+): ShrunkHistory {
   const candidates = operations.map((original) => ({ original, weakened: original }));
-  const shrinker = new Shrinker(candidates, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps));
+  const shrinker = new Shrinker(candidates, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps), shouldStop);
   shrinker.run();
   const sortedCandidates = shrinker.candidates.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
   return { candidates: sortedCandidates, initialState: shrinker.initialState };
@@ -57,15 +63,28 @@ class Shrinker {
   candidates: readonly CandidateOperation[];
   initialState: InitialState;
   readonly #stepsMax: number;
+  readonly #shouldStop: () => boolean;
   #workDone = 0;
 
-  constructor(candidates: readonly CandidateOperation[], initialState: InitialState, stepsMax: number) {
+  constructor(
+    candidates: readonly CandidateOperation[],
+    initialState: InitialState,
+    stepsMax: number,
+    shouldStop: () => boolean,
+  ) {
     this.candidates = candidates;
     this.initialState = initialState;
     this.#stepsMax = stepsMax;
+    this.#shouldStop = shouldStop;
+  }
+
+  /** Every loop tests this, because preparing a check costs about as much as running it. */
+  get #isExhausted(): boolean {
+    return this.#workDone > WORK_MAX || this.#shouldStop();
   }
 
   run(): void {
+    if (this.#isExhausted) return;
     if (!this.#tryRegisterCheck()) {
       this.#trimEnd();
       if (this.candidates.every(supportsUnknownInitialState)) this.#trimBeginning();
@@ -103,13 +122,13 @@ class Shrinker {
     ends.sort(compareTimes);
     let low = 0;
     let high = ends.length - 1;
-    while (low < high) {
+    while (low < high && !this.#isExhausted) {
       const middle = (low + high) >>> 1;
       if (this.#isViolation(takePrefix(this.candidates, at(ends, middle)))) high = middle;
       else low = middle + 1;
     }
     const end = ends[high];
-    if (end !== undefined) this.#acceptIfViolation(takePrefix(this.candidates, end));
+    if (end !== undefined && !this.#isExhausted) this.#acceptIfViolation(takePrefix(this.candidates, end));
   }
 
   /**
@@ -123,18 +142,16 @@ class Shrinker {
     // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then
     // bisected.
     let length = 1;
-    while (length < starts.length && !this.#isViolationInSuffix(starts, length)) length *= 2;
+    while (length < starts.length && !this.#isExhausted && !this.#isViolationInSuffix(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
     let high = Math.min(length, starts.length);
-    while (low + 1 < high) {
+    while (low + 1 < high && !this.#isExhausted) {
       const middle = (low + high) >>> 1;
       if (this.#isViolationInSuffix(starts, middle)) high = middle;
       else low = middle;
     }
-    if (!this.#isViolationInSuffix(starts, high)) return;
-    const suffix = takeSuffix(this.candidates, at(starts, starts.length - high));
-    this.initialState = 'unknown';
-    this.#acceptIfViolation(suffix);
+    if (this.#isExhausted) return;
+    this.#acceptIfViolation(takeSuffix(this.candidates, at(starts, starts.length - high)), 'unknown');
   }
 
   /** Whether the suffix that begins with the last `length` operations is not linearizable. */
@@ -153,6 +170,7 @@ class Shrinker {
     for (let chunkSize = listItems().length; chunkSize >= 1; chunkSize = Math.floor(chunkSize / 2)) {
       const items = listItems();
       for (let end = items.length; end > 0; end -= chunkSize) {
+        if (this.#isExhausted) return;
         const chunk = new Set(items.slice(Math.max(0, end - chunkSize), end));
         const weakenedCandidates = this.candidates.map((candidate) => weaken(candidate, chunk));
         if (weakenedCandidates.some((candidate, index) => candidate !== this.candidates[index])) {
@@ -162,8 +180,12 @@ class Shrinker {
     }
   }
 
-  #acceptIfViolation(candidates: readonly CandidateOperation[]): boolean {
-    if (!this.#isViolation(candidates)) return false;
+  #acceptIfViolation(
+    candidates: readonly CandidateOperation[],
+    initialState: InitialState = this.initialState,
+  ): boolean {
+    if (!this.#isViolation(candidates, initialState)) return false;
+    this.initialState = initialState;
     const { operations } = compileCandidates(candidates, this.initialState);
     const neededOperations = new Set(operations.map(({ originalOperation }) => originalOperation));
     this.candidates = candidates.filter(({ weakened }) => neededOperations.has(weakened));
@@ -171,9 +193,13 @@ class Shrinker {
   }
 
   #isViolation(candidates: readonly CandidateOperation[], initialState: InitialState = this.initialState): boolean {
-    if (this.#workDone > WORK_MAX) return false;
+    if (this.#isExhausted) return false;
     const operations = candidates.map(({ weakened }) => weakened);
-    const result = checkOperations(operations, { stepsMax: this.#stepsMax }, initialState);
+    const result = checkOperations(
+      operations,
+      { stepsMax: this.#stepsMax, shouldStop: this.#shouldStop },
+      initialState,
+    );
     this.#workDone += candidates.length + result.steps;
     return result.kind === 'violation';
   }

@@ -6,11 +6,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
+import { run } from '../../../src/cli/main.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { parseHistoryScript } from '../../sim/linearizability/history-script.ts';
 import { sharedDirectory } from '../../support/directories.ts';
 import { formatHistory } from '../../support/history.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
 
 const folder = sharedDirectory();
 const file = join(folder, 'history.jsonl');
@@ -116,6 +117,12 @@ describe('oxide-kv check', () => {
     const json = await runCheck(HARD_HISTORY, ['--budget-ms', '20', '--json']);
     expect(json.code).toBe(3);
     expect(JSON.parse(json.out)).toMatchObject({ result: 'undecided', operations: 39, keys: ['k'] });
+  });
+
+  test('the time budget includes the wait for the input', async () => {
+    const context = { ...createFakeContext({}), readStdin: () => new Promise<Uint8Array>(() => undefined) };
+    expect(await run(['check', '-', '--budget-ms', '1'], context)).toBe(3);
+    expect(context.outSink.text).toMatch(/^Undecided: the time ran out while the history was read/);
   });
 
   test('rejects a malformed history, and names the line', async () => {

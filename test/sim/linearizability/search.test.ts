@@ -64,6 +64,23 @@ describe('checkHistory() within limits', () => {
     expect(callCount).toBeLessThan(50);
   });
 
+  test('keeps the verdict, wherever shouldStop interrupts the explanation', () => {
+    const writes = Array.from({ length: 12 }, (_, i) => `1 set k v${i % 5} ${2 * i}-${2 * i + 1}`);
+    const history = parseHistoryScript([...writes, '2 get k v3 50-51'].join('\n'));
+    let pollCount = 0;
+    const fullVerdict = checkHistory(history, { shouldStop: () => ++pollCount < 0 });
+
+    const reasons = new Set<string>();
+    for (let pollsMax = 0; pollsMax <= pollCount; pollsMax++) {
+      let polls = 0;
+      const verdict = checkHistory(history, { shouldStop: () => ++polls > pollsMax });
+      expect(verdict.kind).toMatch(reasons.size === 0 ? /undecided|violation/ : /violation/);
+      if (verdict.kind === 'violation') reasons.add(verdict.explanation.reason);
+    }
+    expect([...reasons].at(0)).toMatch(/^No order of these 13 operations fits their responses\. The time ran out/);
+    expect(fullVerdict).toMatchObject({ explanation: { reason: [...reasons].at(-1) } });
+  });
+
   test('finds a violation on another key despite a key that is hard to check', () => {
     const badHistory = parseHistoryScript('1 set bad a 0-1 \n 2 get bad - 2-3');
     expect(checkHistory([...hardHistory, ...badHistory], { stepsMax: 50_000 })).toMatchObject({
