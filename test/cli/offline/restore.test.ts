@@ -3,6 +3,7 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
+import { encodeRevisionKey, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
 import { type KeyValue, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
 import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';
@@ -158,6 +159,19 @@ test('a backup is rejected if any byte was changed, or if it was truncated anywh
     expect(() => verify(createDisk(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
   }
   expect(() => verify(createDisk(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
+});
+
+test('the empty row with which etcdutl bumps the revision belongs to no key', () => {
+  const version = { key: 'k', value: 'v', revision: 2, subRevision: 0, createRevision: 2, version: 1, lease: 0n };
+  const rows = [encodeVersionRow(version), { key: encodeRevisionKey(1e9, 0), value: new Uint8Array() }];
+  const fs = createDisk(encodeWithChecksum([{ name: 'key', keyValues: () => rows }]));
+  expect(verify(fs)).toEqual({ revision: 1e9, keys: 1, leases: 0 });
+});
+
+test('a value that could not be saved again is rejected, unless it was replaced', LONG, () => {
+  const large = createKeyValue('large', 'v'.repeat(16 * 2 ** 20), 5);
+  expect(() => verify(createDisk(buildEtcdBackup([large])))).toThrow('the key "large" is too large');
+  expect(verify(createDisk(buildEtcdBackup([large, createKeyValue('large', '', 6)])))).toMatchObject({ keys: 2 });
 });
 
 test('revisions keep growing and stay within 14 digits, however often and from whichever backup a store is restored', () => {
