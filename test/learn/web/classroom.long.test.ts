@@ -19,13 +19,37 @@ const SECTION = defined(
 );
 const QUESTION = defined(SECTION.question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
+const RIGHT_INDEX = [...QUESTION.choices.keys()].indexOf(QUESTION.correctKey);
+const WRONG_INDEX = RIGHT_INDEX === 0 ? 1 : 0;
 const VERDICT = /Your prediction was right|The answer is:/;
 const WAY_BACK = 'Back to your teacher’s section';
 
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
 
+function findChoice(student: Page, index: number): Locator {
+  return findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index);
+}
+
 async function clickChoice(student: Page, index: number): Promise<void> {
-  await findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+  await findChoice(student, index).click();
+}
+
+function readChosen(student: Page): Promise<string[]> {
+  return findSection(student).getByRole('button', { pressed: true }).allInnerTexts();
+}
+
+/** Waits until a page has sent a request and got its response. The first response may belong to an earlier request. */
+async function waitForPoll(page: Page): Promise<void> {
+  for (let i = 0; i < 2; i++) await page.waitForResponse(/(?:report|class)\?/);
+}
+
+/** The first level is solved by crashing the selected node and letting time run. The `]` key increases the speed. */
+async function solveFirstLevel(student: Page): Promise<void> {
+  await student.getByRole('button', { name: /^Crash/ }).click();
+  for (let i = 0; i < 6; i++) await student.keyboard.press(']');
+  const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
+  if (await runButton.isVisible()) await runButton.click();
+  await student.locator('.app[data-solved=true]').waitFor();
 }
 
 /** Presses a key until the lecture shows a slide of this kind. */
@@ -52,6 +76,27 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     page.on('pageerror', (error) => errors.push(error));
     await page.goto(`${address}#${fragment}`);
     return page;
+  }
+
+  /** Opens the teacher's link, in a new browser or in the given one, and goes to the question of the section. */
+  async function askQuestion(window?: Page): Promise<Page> {
+    const teacher = window ?? (await openPage(''));
+    await teacher.goto(`${server.urls[0]}#teacher=${server.teacherToken}`);
+    await teacher.getByText(/\d joined/).waitFor();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'question');
+    await teacher.waitForResponse(/&open=/);
+    return teacher;
+  }
+
+  /** The port stays the same, so that the browsers keep their storage. */
+  async function restartServer(): Promise<void> {
+    await server.close();
+    server = await PageServer.start({ host: '127.0.0.1', port: Number(new URL(server.urls[0]).port) });
+  }
+
+  async function readSummary(): Promise<unknown> {
+    return await (await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' })).json();
   }
 
   beforeAll(async () => {
@@ -117,8 +162,9 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(summary.withheldLessons).toContain(SECTION.name);
 
     // A vote during the run comes too late.
-    const lateVote = `answer=${SECTION.name}:${QUESTION.correctKey}&student=${'a'.repeat(32)}`;
-    await fetch(`${server.urls[0]}report?${lateVote}`, { method: 'PUT' });
+    const cleo = await openPage(SECTION.name);
+    await findSection(cleo).getByText('Voting has ended').waitFor();
+    await findChoice(cleo, 0).click({ force: true });
 
     await turnTo(teacher, 'answer');
     await votesRegion.getByText('2 of 3 have answered').waitFor();
@@ -173,15 +219,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   });
 
   test("a second window keeps no vote open, and the projector's next slide calls the class back", async () => {
-    const openAtQuestion = async (): Promise<Page> => {
-      const window = await openPage(`teacher=${server.teacherToken}`);
-      await window.getByText(/\d joined/).waitFor();
-      await window.getByRole('combobox').selectOption(SECTION.name);
-      await turnTo(window, 'question');
-      await window.waitForResponse(/&open=/);
-      return window;
-    };
-    const [projector, laptop] = [await openAtQuestion(), await openAtQuestion()];
+    const [projector, laptop] = [await askQuestion(), await askQuestion()];
     const student = await openPage(SECTION.name);
     await turnTo(projector, 'step');
     await projector.waitForResponse(/&close=/);
@@ -189,8 +227,10 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     // The projector's requests are held, or they would close the vote again.
     await projector.route(/class\?/, () => undefined);
     await laptop.waitForResponse(/&open=/);
-    await clickChoice(student, 0);
-    await student.waitForResponse(/answer=/);
+    await waitForPoll(student);
+    await findSection(student).getByText('Voting has ended').waitFor();
+    await findChoice(student, 0).click({ force: true });
+    await waitForPoll(student);
     const summary = await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
     expect(await summary.json()).not.toHaveProperty(['voteCountByLesson', SECTION.name], 1);
 
@@ -313,7 +353,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await wayBack.waitFor({ state: 'detached' });
   });
 
-  test('a student gets the answer, and is no longer called back, if the server has gone', async () => {
+  test('without a connection, a phone shows the answer only if its student goes on without the class', async () => {
     await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=stale-leader`, { method: 'PUT' });
     const student = await openPage(SECTION.name);
     // A fake clock shortens the pauses between the retries.
@@ -322,11 +362,130 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.getByText('Your teacher will reveal').waitFor();
     const wayBack = student.getByRole('link', { name: WAY_BACK });
     await wayBack.waitFor();
+
+    let failureCount = 0;
+    student.on('requestfailed', () => failureCount++);
     await server.close();
-    const readVerdictCount = (): Promise<number> =>
-      student.clock.fastForward(1500).then(() => student.getByText(VERDICT).count());
-    await expect.poll(readVerdictCount).toBe(1);
+    await expect.poll(() => student.clock.fastForward(5000).then(() => failureCount)).toBeGreaterThan(20);
+    await student.getByText('No connection').waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
     expect(await wayBack.count()).toBe(0);
+
+    await student.getByRole('button', { name: 'Go on without the class' }).click();
+    await student.getByText(VERDICT).waitFor();
+    await student.getByRole('link', { name: 'Open for printing' }).click();
+    await student.getByRole('heading', { name: 'Exam questions' }).waitFor();
+  });
+
+  test('a vote from a phone that is offline says so, and counts if it arrives in time', async () => {
+    const teacher = await askQuestion();
+    const student = await openPage(SECTION.name);
+    await teacher.getByText('0 of 1 have answered').waitFor();
+    await student.context().setOffline(true);
+    await clickChoice(student, 0);
+    await student.getByText('has not reached the server yet').waitFor();
+    expect(await readChosen(student)).toEqual([]);
+
+    await student.context().setOffline(false);
+    await teacher.getByText('1 of 1 have answered').waitFor();
+    await expect.poll(() => readChosen(student)).toEqual([CHOICES[0]]);
+  });
+
+  test.each(['offline', 'asleep'])('a vote that a phone sends late after being %s never counts', async (state) => {
+    const teacher = await askQuestion();
+    const student = await openPage(SECTION.name);
+    await student.clock.install();
+    await clickChoice(student, WRONG_INDEX);
+    await student.getByText('Your teacher will reveal').waitFor();
+
+    // A phone that sleeps runs no timers, so it wakes with what it knew before.
+    if (state === 'offline') await student.context().setOffline(true);
+    else await student.clock.pauseAt(Date.now() + 60_000);
+    await turnTo(teacher, 'step');
+    await teacher.waitForResponse(/&close=/);
+    await findChoice(student, RIGHT_INDEX).dispatchEvent('click');
+    if (state === 'offline') await student.context().setOffline(false);
+    else await student.clock.resume();
+    await student.getByText('Voting has ended. Your last choice came too late').waitFor();
+
+    await turnTo(teacher, 'question', 'PageUp');
+    await student.getByText('You may vote again').waitFor();
+    await student.reload();
+    await turnTo(teacher, 'answer');
+    await student.getByText('The answer is:').waitFor();
+    expect(await readChosen(student)).toEqual([CHOICES[WRONG_INDEX]]);
+    const wrongKey = at([...QUESTION.choices.keys()], WRONG_INDEX);
+    expect(await readSummary()).toHaveProperty(['votes', SECTION.name], { [wrongKey]: 1 });
+  });
+
+  test('after a restart, the same browsers bring nothing into the new class, and keep their own progress', async () => {
+    const teacher = await askQuestion();
+    const [voter, player] = [await openPage(SECTION.name), await openPage(at(LEVELS, 0).name)];
+    await solveFirstLevel(player);
+    await clickChoice(voter, RIGHT_INDEX);
+    await teacher.getByText('1 of 2 have answered').waitFor();
+    await turnTo(teacher, 'answer');
+    await voter.getByText('Your prediction was right').waitFor();
+
+    await restartServer();
+    await voter.reload();
+    await voter.getByText('Your prediction was right').waitFor();
+    await askQuestion(teacher);
+    await player.reload();
+    await player.locator('.app[data-solved=true]').waitFor();
+    await Promise.all([waitForPoll(voter), waitForPoll(player)]);
+    expect(await readSummary()).toEqual(
+      expect.objectContaining({ studentCount: 2, votes: {}, solvedCountByLesson: {} }),
+    );
+    expect(await readChosen(voter)).toEqual([]);
+    expect(await voter.getByText(VERDICT).count()).toBe(0);
+    await clickChoice(voter, RIGHT_INDEX);
+    await teacher.getByText('1 of 2 have answered').waitFor();
+  });
+
+  test('a restart during a vote does not show its answer', async () => {
+    await askQuestion();
+    const student = await openPage(SECTION.name);
+    await clickChoice(student, 0);
+    await student.getByText('Your teacher will reveal').waitFor();
+    await restartServer();
+    await findSection(student).getByRole('button', { name: 'Show me' }).waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
+  });
+
+  test('the progress that version 0.1.0 has stored shows outside a class, and does not count in one', async () => {
+    const student = await openPage(SECTION.name);
+    const stored = `place=free&solved=${SECTION.name}&solved=${at(LEVELS, 0).name}&answer=${SECTION.name}%3A${QUESTION.correctKey}`;
+    await student.evaluate((value) => localStorage.setItem('oxide-kv.progress', value), stored);
+    await student.reload();
+    await student.getByText('Your prediction was right').waitFor();
+
+    const teacher = await askQuestion();
+    await expect.poll(() => readChosen(student)).toEqual([]);
+    expect(await readSummary()).toEqual(expect.objectContaining({ votes: {}, solvedCountByLesson: {} }));
+    await stopWithholding(teacher);
+    await student.getByText('Your prediction was right').waitFor();
+  });
+
+  test("neither a reload of the rehearsal's tab nor the way back into a section reveals an answer", async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const oldTab = await askQuestion(await context.newPage());
+    await turnTo(oldTab, 'answer');
+    await restartServer();
+    const teacher = await askQuestion(await context.newPage());
+    const student = await openPage(SECTION.name);
+
+    await oldTab.reload();
+    await oldTab.getByText('✓ Correct').waitFor();
+    await waitForPoll(oldTab);
+    await clickChoice(student, 0);
+    await teacher.getByText('1 of 1 have answered').waitFor();
+
+    await teacher.getByRole('combobox').selectOption(at(ALL_SECTIONS, ALL_SECTIONS.indexOf(SECTION) + 1).name);
+    await teacher.keyboard.press('PageUp');
+    await teacher.waitForURL(`**/${SECTION.name}/question-1`);
+    await waitForPoll(teacher);
+    expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining([SECTION.name]));
   });
 
   test('the teacher sees how many students are playing a level, and how many have solved it', async () => {
@@ -337,11 +496,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const student = await openPage(name);
     await row.getByText('1 here').waitFor();
     expect(await row.locator('b').innerText()).toBe('');
-    // The first level is solved by crashing the selected node and letting time run. The `]` key increases the speed.
-    await student.getByRole('button', { name: /^Crash/ }).click();
-    for (let i = 0; i < 6; i++) await student.keyboard.press(']');
-    const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
-    if (await runButton.isVisible()) await runButton.click();
+    await solveFirstLevel(student);
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
   });
 

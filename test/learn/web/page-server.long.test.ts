@@ -47,6 +47,19 @@ async function put(path: string): Promise<unknown> {
   return JSON.parse(await text(await send('PUT', path)));
 }
 
+async function readClassId(): Promise<string | undefined> {
+  return /<html data-classroom="(.+?)"/.exec(await (await fetch(server.urls[0])).text())?.[1];
+}
+
+/** Sends a report for the present run of the server. */
+async function report(query: string): Promise<unknown> {
+  return await put(`report?class=${await readClassId()}&${query}`);
+}
+
+function vote(student: string, key: string, round = 0): Promise<unknown> {
+  return report(`student=${student}&vote=${SECTION_NAME}:${key}:${round}`);
+}
+
 function readSummary(query = ''): Promise<unknown> {
   return put(`class?token=${server.teacherToken}&student=${TEACHER}${query}`);
 }
@@ -62,16 +75,10 @@ test('serves the page as it was built to those who download it', async () => {
 });
 
 test('counts only the latest answer of each student, and remembers the solved levels', async () => {
-  await getStatus(
-    'PUT',
-    `report?student=${ANN}&place=${SECTION_NAME}&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
-  );
-  await getStatus('PUT', `report?student=${ANN}&place=free`);
-  await getStatus('PUT', `report?student=${ANN}&place=${LEVEL_NAME}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
-  await getStatus(
-    'PUT',
-    `report?student=${BEN}&place=free&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
-  );
+  await report(`student=${ANN}&place=${SECTION_NAME}&vote=${SECTION_NAME}:${FIRST_CHOICE}:0&solved=${LEVEL_NAME}`);
+  await report(`student=${ANN}&place=free`);
+  await report(`student=${ANN}&place=${LEVEL_NAME}&vote=${SECTION_NAME}:${SECOND_CHOICE}:0`);
+  await report(`student=${BEN}&vote=${SECTION_NAME}:${FIRST_CHOICE}:0&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`);
   expect(await readSummary(`&reveal=${SECTION_NAME}`)).toEqual({
     studentCount: 2,
     openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
@@ -83,25 +90,43 @@ test('counts only the latest answer of each student, and remembers the solved le
   });
 });
 
-test('counts no vote during the run, and counts a changed one once the teacher is back at the question', async () => {
-  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
-  const voteAgainAfter = async (query: string): Promise<unknown> => {
+test('counts no vote during the run, nor later, but counts a new one once the teacher is back at the question', async () => {
+  await vote(ANN, FIRST_CHOICE);
+  for (const query of [`&close=${SECTION_NAME}`, `&open=${SECTION_NAME}`]) {
     await readSummary(query);
-    await put(`report?student=${ANN}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
-    return readSummary();
-  };
-  expect(await voteAgainAfter(`&close=${SECTION_NAME}`)).toHaveProperty(['votes', SECTION_NAME], { [FIRST_CHOICE]: 1 });
-  expect(await voteAgainAfter(`&open=${SECTION_NAME}`)).toHaveProperty(['votes', SECTION_NAME], { [SECOND_CHOICE]: 1 });
+    expect(await vote(ANN, SECOND_CHOICE)).toMatchObject({ countedVotes: { [SECTION_NAME]: FIRST_CHOICE } });
+  }
+  await vote(ANN, SECOND_CHOICE, 1);
+  expect(await readSummary()).toHaveProperty(['votes', SECTION_NAME], { [SECOND_CHOICE]: 1 });
+});
+
+test.each(['class=earlier&', ''])('counts the student, but nothing else of a report with "%s"', async (query) => {
+  const choice = `${SECTION_NAME}:${FIRST_CHOICE}`;
+  await put(`report?${query}student=${ANN}&answer=${choice}&vote=${choice}:0&solved=${LEVEL_NAME}`);
+  expect(await readSummary()).toEqual(expect.objectContaining({ studentCount: 1, votes: {}, solvedCountByLesson: {} }));
+});
+
+test('300 students who vote at once, and of whom some change their minds, get an exact tally', async () => {
+  const classId = await readClassId();
+  const ids = Array.from({ length: 300 }, (_, i) => String(i).padStart(32, '0'));
+  const voteAll = (students: readonly string[], key: string): Promise<unknown> =>
+    Promise.all(students.map((id) => put(`report?class=${classId}&student=${id}&vote=${SECTION_NAME}:${key}:0`)));
+  await voteAll(ids, FIRST_CHOICE);
+  await voteAll(ids.slice(0, 120), SECOND_CHOICE);
+  await readSummary(`&close=${SECTION_NAME}`);
+  await voteAll(ids, SECOND_CHOICE);
+  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 180, [SECOND_CHOICE]: 120 } };
+  expect(await readSummary()).toMatchObject({ studentCount: 300, votes });
 });
 
 test('tells the teacher the votes before the reveal, and counts no vote after it', async () => {
   const voteCountByLesson = { [SECTION_NAME]: 1 };
   const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
-  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  await vote(ANN, FIRST_CHOICE);
   expect(await readSummary()).toEqual(expect.objectContaining({ voteCountByLesson, votes }));
 
   await readSummary(`&reveal=${SECTION_NAME}`);
-  for (const id of [ANN, BEN]) await put(`report?student=${id}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
+  for (const id of [ANN, BEN]) await vote(id, SECOND_CHOICE);
   expect(await readSummary()).toEqual(expect.objectContaining({ studentCount: 2, voteCountByLesson, votes }));
 });
 
@@ -117,20 +142,20 @@ test.each([
 test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {
   const names = QUESTIONS.map(({ name }) => name);
   expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${SECTION_NAME}`)).toBe(403);
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: [] });
+  expect(await put(`report?student=${ANN}&place=free`)).toMatchObject({ withheldLessons: [] });
   await readSummary();
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names });
-  expect(await put(`report?student=${TEACHER}&place=free`)).toEqual({ withheldLessons: [] });
+  expect(await put(`report?student=${ANN}&place=free`)).toMatchObject({ withheldLessons: names });
+  expect(await put(`report?student=${TEACHER}&place=free`)).toMatchObject({ withheldLessons: [] });
   await readSummary(`&reveal=${SECTION_NAME}`);
   await readSummary();
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names.slice(1) });
+  expect(await put(`report?student=${ANN}&place=free`)).toMatchObject({ withheldLessons: names.slice(1) });
 });
 
 test("tells students the teacher's section, until the teacher stops withholding answers", async () => {
   const inSection = { teacherSection: SECTION_NAME };
   await readSummary(`&section=${SECTION_NAME}`);
   expect(await put(`report?student=${ANN}`)).toMatchObject(inSection);
-  expect(await put(`report?student=${TEACHER}`)).toEqual({ withheldLessons: [] });
+  expect(await put(`report?student=${TEACHER}`)).not.toHaveProperty('teacherSection');
 
   await readSummary();
   for (const name of ['', 'free', '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
@@ -138,7 +163,7 @@ test("tells students the teacher's section, until the teacher stops withholding 
   expect(await put(`report?student=${ANN}&section=five-servers`)).toMatchObject(inSection);
 
   await readSummary(QUESTIONS.map(({ name }) => `&reveal=${name}`).join(''));
-  expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });
+  expect(await put(`report?student=${ANN}`)).not.toHaveProperty('teacherSection');
 });
 
 test('withholds nothing of the first part during the second, unless the teacher has only looked ahead', async () => {
@@ -152,6 +177,18 @@ test('withholds nothing of the first part during the second, unless the teacher 
 
   await readSummary(`&reveal=${secondNames[0]}&section=${SECTION_NAME}`);
   expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: secondNames.slice(1) });
+});
+
+test('the second part tells no answer for which a student of the first is waiting', async () => {
+  const secondNames = SECOND_PART.sections.map(({ name }) => name);
+  await readSummary(`&section=${SECOND_PART.name}`);
+  expect(await vote(ANN, FIRST_CHOICE)).toMatchObject({ withheldLessons: [SECTION_NAME, ...secondNames] });
+
+  await readSummary(`&section=${SECTION_NAME}&open=${SECTION_NAME}`);
+  await readSummary(`&section=${SECOND_PART.name}`);
+  expect(await report(`student=${BEN}`)).toMatchObject({ withheldLessons: QUESTIONS.map(({ name }) => name) });
+  await readSummary(`&reveal=${secondNames[0]}`);
+  expect(await report(`student=${BEN}`)).toMatchObject({ withheldLessons: [SECTION_NAME, ...secondNames.slice(1)] });
 });
 
 test("does not count the teacher's browser, whether it reports before or after it opens the teacher's link", async () => {
@@ -170,20 +207,22 @@ test("the address without a fragment, which the QR codes contain, opens the teac
 
 test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
-  const report = { currentLesson: LEVEL_NAME, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
-  expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
-  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(200);
+  const votes = new Map([...answers].map(([name, key]) => [name, { key, round: 12 }]));
+  const solvedLessons = [...LESSONS_BY_NAME.keys()];
+  const everything = { classId: new Classroom().id, currentLesson: LEVEL_NAME, solvedLessons, answers, votes };
+  expect(parseReport(new URLSearchParams(encodeReport(everything)))).toEqual(everything);
+  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(everything)}`)).toBe(200);
 });
 
 test.each(['removed-level', '__proto__', 'constructor', '%ff%00<b>'])(
   'keeps the rest of a report that names %s',
   async (name) => {
     const known = `solved=${LEVEL_NAME}&answer=${SECTION_NAME}:${at(keys, 0)}`;
-    const query = `place=${name}&solved=${name}&answer=${name}:1&${known}&answer=${SECTION_NAME}:${name}&answer=${SECTION_NAME}`;
+    const query = `place=${name}&solved=${name}&answer=${name}:1&vote=${name}:1:0&${known}&answer=${SECTION_NAME}:${name}&answer=${SECTION_NAME}`;
     expect(encodeReport(parseReport(new URLSearchParams(query)))).toBe(
-      new URLSearchParams(`place=free&${known}`).toString(),
+      new URLSearchParams(`class=&place=free&${known}`).toString(),
     );
-    expect(await getStatus('PUT', `report?student=${ANN}&${query}`)).toBe(200);
+    await report(`student=${ANN}&${query}`);
     expect(await readSummary()).toEqual(
       expect.objectContaining({ openCountByLesson: { free: 1 }, solvedCountByLesson: { [LEVEL_NAME]: 1 } }),
     );
@@ -225,7 +264,7 @@ test('accepts the host names of this machine and the configured name, and no oth
 
 test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
   const classroom = new Classroom();
-  const honestReport = { currentLesson: SECTION_NAME, solvedLessons: [], answers: new Map() };
+  const honestReport = parseReport(new URLSearchParams({ place: SECTION_NAME }));
   classroom.record(ANN, '10.0.0.1', honestReport);
   for (let i = 0; i < STUDENTS_MAX + 50; i++) {
     classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
@@ -250,7 +289,7 @@ test('an exception costs only its own request, and only the first one is reporte
   const errors: unknown[] = [];
   await server.close();
   server = await PageServer.start({ host: '127.0.0.1', port: 0, onFirstError: (error) => errors.push(error) });
-  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  await vote(ANN, FIRST_CHOICE);
   const getState = vi.spyOn(Classroom.prototype, 'getState');
   onTestFinished(() => getState.mockRestore());
 

@@ -15,6 +15,7 @@ import {
 import { Icon } from '../common/glyphs.tsx';
 import { rememberLecturePlace } from '../common/lecture-address.ts';
 import { wrapText } from '../common/prose.tsx';
+import { ConnectionNotice } from '../common/student.tsx';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
 import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';
@@ -36,11 +37,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
   const figure = useSlideFigure(slide, place.isReachedForwards);
-
-  // The address follows the slide, so that a reload and Back return to it. That also removes the teacher's token,
-  // which the class could read on the projector.
-  useEffect(() => history.replaceState(null, '', `#${place.fragment}`), [place.fragment]);
-  useEffect(() => rememberLecturePlace(place.fragment), [place.fragment]);
+  useSlideAddress(place.fragment);
 
   const uncover = (): void => {
     setPanel(undefined);
@@ -57,7 +54,10 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
     setPlace({ fragment: findChapterStart(name), isReachedForwards: false });
   };
   // While a panel or the blank screen hides the slide, the first key only uncovers it.
-  const turn = (direction: -1 | 1): void => (panel === undefined && !isBlank ? goTo(index + direction) : uncover());
+  const turn = (direction: -1 | 1): void => {
+    if (panel !== undefined || isBlank) uncover();
+    else goTo(direction === 1 ? index + 1 : findPreviousIndex(slides, index, lectureClass));
+  };
   const toggleBlank = (): void => setBlank(!isBlank);
   const togglePanel = (name: Panel): void => setPanel(name === panel || summary === undefined ? undefined : name);
   useLectureKeys(obstacle === undefined, turn, {
@@ -70,7 +70,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
     Escape: uncover,
   });
 
-  if (obstacle !== undefined) return <Obstacle text={obstacle} alert={lectureClass.alert} />;
+  if (obstacle !== undefined) return <Obstacle text={obstacle} lectureClass={lectureClass} />;
   return (
     <>
       <div className="lecture">
@@ -102,6 +102,15 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   );
 }
 
+/**
+ * The address follows the slide, so that a reload and Back return to it. That also removes the teacher's token, which
+ * the class could read on the projector.
+ */
+function useSlideAddress(fragment: string): void {
+  useEffect(() => history.replaceState(null, '', `#${fragment}`), [fragment]);
+  useEffect(() => rememberLecturePlace(fragment), [fragment]);
+}
+
 /** Returns the slides of the part that a fragment names. They have tallies only if there is a class. */
 function useSlides(
   fragment: string,
@@ -114,6 +123,13 @@ function useSlides(
   const lectureClass = useLectureClass(token, part, placedSlide);
   const slides = lectureClass.summary === undefined ? slidesWithoutClassroom : slidesWithClassroom;
   return { part, slides, lectureClass };
+}
+
+/** A section ends with its answer, so the way back into one whose answer is withheld leads to its question. */
+function findPreviousIndex(slides: readonly Slide[], index: number, { isWithheld }: LectureClass): number {
+  const name = slides[index - 1]?.chapter.name;
+  if (name === undefined || name === at(slides, index).chapter.name || !isWithheld(name)) return index - 1;
+  return slides.findIndex(({ chapter, kind }) => chapter.name === name && kind === 'question');
 }
 
 /** Returns the URL fragment of the first slide of a chapter, in either part. */
@@ -221,7 +237,8 @@ function PanelView({ panel, lectureClass }: { panel: Panel; lectureClass: Lectur
 }
 
 /** Takes the place of the slides for somebody who may not see their answers. */
-function Obstacle({ text, alert }: { text: string; alert: string | undefined }): ReactNode {
+function Obstacle({ text, lectureClass }: { text: string; lectureClass: LectureClass }): ReactNode {
+  const { alert, classroom } = lectureClass;
   return (
     <main className="lecture-obstacle">
       <p role="status">{wrapText(text)}</p>
@@ -229,6 +246,7 @@ function Obstacle({ text, alert }: { text: string; alert: string | undefined }):
       <a className="button primary" href={`#${ESSAY_FRAGMENT}`}>
         Go to the essay
       </a>
+      <ConnectionNotice classroom={classroom} />
     </main>
   );
 }
