@@ -52,6 +52,7 @@ export class SoloNode {
       readonly segmentBytesMax?: number;
       readonly snapshotEntries?: number;
       readonly memoryBytesMax?: number;
+      readonly proofDelayMs?: number;
       readonly dataDirectoryId?: string;
       readonly cluster?: string;
       readonly seed?: number;
@@ -99,6 +100,7 @@ export class SoloNode {
         directory: DIRECTORY,
         requestTimeoutMs: 1000,
         memoryBytesMax: options.memoryBytesMax,
+        proofDelayMs: options.proofDelayMs,
         snapshotEntries: options.snapshotEntries ?? 100_000,
         ...(options.segmentBytesMax !== undefined && { segmentBytesMax: options.segmentBytesMax }),
       },

@@ -10,7 +10,7 @@ import type { HardState, LogPosition, LostLog, Write } from '../../raft/messages
 import { RULES } from '../../raft/rules.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import type { WalTruncation } from '../../storage/wal/recovery.ts';
-import { formatSegmentName } from '../../storage/wal/segment.ts';
+import { type WalRecord, formatSegmentName } from '../../storage/wal/segment.ts';
 import type { Wal } from '../../storage/wal/wal.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
 import {
@@ -25,6 +25,7 @@ import {
   BASE_RECORD,
   type ReplayedLog,
   WRITE_RECORD,
+  decodeLogRecord,
   encodeBase,
   encodeWrite,
   getLastIndex,
@@ -78,6 +79,8 @@ export class LogStore {
   #lastIndex: LogIndex;
   /** Segments below this number may be deleted. */
   #firstKeptSegment = 0;
+  /** Whether the last record holds something that {@link appendProof} should protect. */
+  #needsProof = false;
 
   private constructor(
     options: LogStoreOptions,
@@ -133,6 +136,7 @@ export class LogStore {
     // The record also persists a hard state that was taken from the loss record.
     if (!continuesCheckpoint || hasNewHardState) store.#appendBaseRecord(checkpoints.position, continuesCheckpoint);
     wal.sync();
+    store.#needsProof = !endsWithEmptyAppend(records) || !continuesCheckpoint || hasNewHardState;
 
     const lastPosition = replay.entries.at(-1) ?? replay.base;
     const lostLog = loss !== undefined && RULES.mustAbstain(loss.lostLog, lastPosition) ? loss.lostLog : undefined;
@@ -175,6 +179,8 @@ export class LogStore {
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
   write(write: Partial<Write>, segmentBytesMax: number = Infinity): void {
+    // If this write fails, a proof must not record its hard state without its entries.
+    this.#needsProof = false;
     this.#hardState = write.hardState ?? this.#hardState;
     if (write.lostLog !== undefined) {
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
@@ -191,6 +197,20 @@ export class LogStore {
     if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
     if (write.append !== undefined) this.#lastIndex = write.append.after + write.append.entries.length;
+    this.#needsProof = true;
+  }
+
+  /**
+   * Appends no entries, unless the log already ends with such a record. Recovery takes an invalid last record for a
+   * torn write, and cuts it off. If the earlier records are ever damaged, this one proves that they were durable, and
+   * says where the log ended. It needs no sync, because nothing is lost with it.
+   */
+  appendProof(): void {
+    // A segment without records has nothing to prove, and its header proves the segment before it.
+    if (!this.#needsProof || !this.#lastIndexBySegment.has(this.#wal.currentSegment)) return;
+    this.sync();
+    this.#append(WRITE_RECORD, encodeWrite(this.#hardState, { after: this.#lastIndex, entries: [] }));
+    this.#needsProof = false;
   }
 
   /**
@@ -210,9 +230,7 @@ export class LogStore {
   /** Begins a segment with the term and the vote. A checkpoint at {@link lastIndex} makes all older ones needless. */
   beginSegment(): void {
     this.write({}, 0);
-    // If the first records are ever damaged, this one proves that they were durable, and says where the log ended.
-    this.sync();
-    this.write({ append: { after: this.#lastIndex, entries: [] } });
+    this.appendProof();
 
     for (const [segment, index] of this.#lastIndexBySegment) {
       // The entries beyond the end of the log have been replaced.
@@ -272,6 +290,12 @@ export class LogStore {
       Math.max(this.#lastIndexBySegment.get(currentSegment) ?? 0, lastIndex),
     );
   }
+}
+
+function endsWithEmptyAppend(records: readonly WalRecord[]): boolean {
+  const last = records.at(-1);
+  const record = last && decodeLogRecord(last.type, last.payload);
+  return typeof record === 'object' && record.kind === 'write' && record.entries?.length === 0;
 }
 
 /** @param base the position of the checkpoint that precedes the recovered log */

@@ -32,7 +32,7 @@ export interface SimNodeSettings
       'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'
     >,
     Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn'>,
-    Pick<NodeOptions, 'scrubPace' | 'renewalIntervalMs' | 'filesAgeMs' | 'isStoreNew'> {
+    Pick<NodeOptions, 'scrubPace' | 'renewalIntervalMs' | 'filesAgeMs' | 'proofDelayMs' | 'isStoreNew'> {
   /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;
   readonly storage: StorageChoice;
