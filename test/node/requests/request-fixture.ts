@@ -77,6 +77,7 @@ export class RequestFixture {
         return node.machine;
       },
       catchUp: { isDone: true },
+      lateChanges: { addKnownIndex: (request) => request, findRejection: () => undefined },
       timeoutMs,
       resendMs: 500,
       firstId: FIRST_ID,
