@@ -4,7 +4,7 @@
  * restart since the copy was made, so they reject it.
  */
 
-import { cpSync, rmSync } from 'node:fs';
+import { cpSync, readdirSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
@@ -23,7 +23,7 @@ afterAll(() => {
  * Starts node `id` of a three-node cluster. If `addressId` differs from `id`, the node listens at the addresses of node
  * `addressId` and uses the copied data directory.
  */
-function startNode(basePort: number, id: number, addressId = id): CliProcess {
+function startNode(basePort: number, id: number, addressId = id, ...extraArgs: readonly string[]): CliProcess {
   const getAddress = (node: number): string => `127.0.0.1:${basePort + 2 * node}`;
   const peers = [1, 2, 3].filter((other) => other !== id).map((other) => `${other}=${getAddress(other)}`);
   const addressArgs = ['--addr', getAddress(addressId), '--client-addr', `127.0.0.1:${basePort + 2 * addressId + 1}`];
@@ -36,6 +36,7 @@ function startNode(basePort: number, id: number, addressId = id): CliProcess {
     'copied',
     ...addressArgs,
     ...dataArgs,
+    ...extraArgs,
     '--peers',
     ...peers,
   ]);
@@ -98,4 +99,12 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);
   expect(await client.getText('b7')).toBe('b');
   await client.close();
+
+  // The refusal outlasts a restart while the peers are down, unless the operator ends it.
+  await Promise.all([first, third, outdatedNode].map((node) => node.stop('SIGKILL')));
+  const loneNode = startNode(basePort, 2);
+  await loneNode.waitForOutput(/is refused by n1: .*--forget-refusals/);
+  await loneNode.stop('SIGKILL');
+  await startNode(basePort, 2, 2, '--forget-refusals').waitForOutput(/Press Ctrl-C to stop/);
+  expect(readdirSync(join(directory, 'n2'))).not.toContain('refusals.json');
 });

@@ -6,6 +6,7 @@
 
 import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { COPIED_OVER_PROBLEM, PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
+import { readRefusals } from '../../node/peers/refusal-file.ts';
 import { readCorruptionAlarm } from '../../node/recovery/corruption-alarm.ts';
 import { RESTORE_REMEDY } from '../../node/recovery/recovery.ts';
 import { readRecordedDamage } from '../../node/recovery/state-loss.ts';
@@ -66,6 +67,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const isCopiedOver =
     identity?.restoreId !== undefined && peers !== undefined && peers.restoreId !== identity.restoreId;
   if (isCopiedOver) findings.add('peers.json', 'damaged', COPIED_OVER_PROBLEM);
+  findings.tryRead('refusals.json', () => readRefusals(fs, path));
 
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined) {

@@ -29,6 +29,11 @@ export const HISTORY_OPTION = new Option(
   .argParser(createIntegerParser(1, HISTORY_REVISIONS_MAX))
   .helpGroup(HEADINGS.storage);
 
+export const FORGET_REFUSALS_OPTION = new Option(
+  '--forget-refusals',
+  'Forget that a peer has refused a node for lost data. Use it for one start, and only if the refusal was false: otherwise acknowledged writes can be lost',
+).helpGroup(HEADINGS.storage);
+
 export const ELECTION_OPTION = new Option(
   '--election-ms <MS>',
   'Election timeouts are random, from MS to twice that; raise it for slow disks or networks, to the same value on all nodes',

@@ -6,6 +6,7 @@
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { forgetRefusals } from '../../../src/node/peers/refusal-file.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, createHello } from '../solo.ts';
@@ -209,10 +210,16 @@ describe.each(STARTS)('$nodes', ({ hasSnapshot }) => {
     expect(cluster.submitAndWait(id, WRITE).kind).toBe('done');
   });
 
-  test('forget a refusal when they restart', () => {
+  test('keep a refusal through a power cut, until the operator has them forget it', () => {
     const cluster = createOldCopies();
     for (const id of [3, 1, 2]) startAndSettle(cluster, id);
-    for (const id of [3, 1, 2]) cluster.crash(id);
+    for (const id of [3, 1, 2]) cluster.cutPower(id, 'loseAll');
+    for (const id of [1, 2]) startAndSettle(cluster, id);
+    expect(cluster.runUntil(() => cluster.leader !== undefined, 5000)).toBe(false);
+    expect(listProblems(cluster, 1)).toMatch(/dates from an earlier start.*--forget-refusals/);
+
+    for (const id of [1, 2]) cluster.crash(id);
+    for (const id of [1, 2]) forgetRefusals(cluster.host(id).fs, 'data');
     for (const id of [1, 2]) startAndSettle(cluster, id);
     expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
   });

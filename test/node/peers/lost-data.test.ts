@@ -66,6 +66,29 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
     return solo;
   }
 
+  describe.each([false, true])('at a restart (restarted before: %s)', (hasRestarted) => {
+    function restart({ fs }: SoloNode, seed: number): SoloNode {
+      return new SoloNode({ fs: fs.copy(), seed }).completeHandshakes();
+    }
+    const start = (): SoloNode => (hasRestarted ? restart(startRefused(), 2) : startRefused());
+
+    test('holds while the peer is down', () => {
+      expect(observe(restart(start(), 3))).toEqual(REFUSED);
+    });
+
+    test.each<Step>([
+      ['the peer has accepted the node', (solo) => solo.deliver(4, { ...HELLO, acceptedRunId: solo.node.runId })],
+      ['the node has committed the removal of the peer', (solo) => appendConfig(solo, [1, 2, 3], [])],
+    ])('does not return if %s', (_, step) => {
+      const solo = start();
+      step(solo);
+      solo.runTurns();
+      const restarted = restart(solo, 3);
+      expect(observe(restarted)).toEqual(FREE);
+      expect(solo.fs.exists('data/refusals.json')).toBe(false);
+    });
+  });
+
   test.each<Step>([
     ['a day passes', (solo) => solo.runTurns(86_400_000)],
     ['the peer reconnects', (solo) => solo.node.onConnected(4)],
