@@ -12,6 +12,20 @@ const SEGMENT = 'data/wal/000001.wal';
 const VALUE = 'the-last-value';
 const DELAY_MS = 50;
 
+function write(solo: SoloNode, value: string): void {
+  const replies = solo.submit(createWriteRequest(createPut('key', value)));
+  solo.runTurns();
+  expect(replies).toMatchObject([{ kind: 'done' }]);
+}
+
+function copyWithDamage({ fs }: SoloNode): CrashFileSystem {
+  const copy = fs.copy();
+  const bytes = Buffer.from(copy.peekFile(SEGMENT));
+  bytes.write('T', bytes.indexOf(VALUE));
+  copy.overwriteFile(SEGMENT, bytes);
+  return copy;
+}
+
 describe.each(['memory', 'lsm'] as const)('a lone node with the %s engine', (kind) => {
   function start(fs: CrashFileSystem): SoloNode {
     return new SoloNode({
@@ -22,25 +36,11 @@ describe.each(['memory', 'lsm'] as const)('a lone node with the %s engine', (kin
     });
   }
 
-  function write(solo: SoloNode, value: string): void {
-    const replies = solo.submit(createWriteRequest(createPut('key', value)));
-    solo.runTurns();
-    expect(replies).toMatchObject([{ kind: 'done' }]);
-  }
-
   function startAndWrite(): SoloNode {
     const solo = start(createDisk());
     solo.runTurns(10_000);
     write(solo, VALUE);
     return solo;
-  }
-
-  function copyWithDamage({ fs }: SoloNode): CrashFileSystem {
-    const copy = fs.copy();
-    const bytes = Buffer.from(copy.peekFile(SEGMENT));
-    bytes.write('T', bytes.indexOf(VALUE));
-    copy.overwriteFile(SEGMENT, bytes);
-    return copy;
   }
 
   test('reports the damage after a short pause, for which it asks for a turn', () => {

@@ -54,6 +54,10 @@ function observe(solo: SoloNode): { isRefused: boolean; votes: boolean } {
   return { isRefused: local.isRefused, votes: raft.vote === 3 };
 }
 
+function restart({ fs }: SoloNode, seed: number): SoloNode {
+  return new SoloNode({ fs: fs.copy(), seed }).completeHandshakes();
+}
+
 const REFUSED = { isRefused: true, votes: false };
 const FREE = { isRefused: false, votes: true };
 
@@ -67,9 +71,6 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
   }
 
   describe.each([false, true])('at a restart (restarted before: %s)', (hasRestarted) => {
-    function restart({ fs }: SoloNode, seed: number): SoloNode {
-      return new SoloNode({ fs: fs.copy(), seed }).completeHandshakes();
-    }
     const start = (): SoloNode => (hasRestarted ? restart(startRefused(), 2) : startRefused());
 
     test('holds while the peer is down', () => {

@@ -37,8 +37,9 @@ test.each([
 
   cluster.freeze(follower, wakeMs);
   const early = order === 'before' ? cluster.submit(follower, createRequest(kind, node)) : undefined;
-  for (const each of [kind, laterKind])
+  for (const each of [kind, laterKind]) {
     expect(cluster.submitAndWait(leader, createRequest(each, node)).kind).toBe('ok');
+  }
   cluster.run(wakeMs);
   expect(cluster.runUntil(() => getConfigIndex(follower) === getConfigIndex(leader), 1000)).toBe(true);
   const old = early ?? cluster.submit(follower, createRequest(kind, node));
