@@ -514,11 +514,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.innerText('body')).toMatch(/^This page has failed\s.*JSON.*\s+Reload$/s);
   });
 
-  test('switches its theme, and prints in the light one', async () => {
+  test('switches its theme, keeps it through a reload, and prints in the light one', async () => {
     const page = await openPage('');
     const readBackground = (): Promise<string> => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
     const lightColor = await readBackground();
     await click(page, 'Switch theme');
+    expect(await readBackground()).not.toBe(lightColor);
+    await page.reload();
     expect(await readBackground()).not.toBe(lightColor);
     await page.emulateMedia({ media: 'print', colorScheme: 'dark' });
     expect(await readBackground()).toBe(lightColor);

@@ -9,6 +9,7 @@ import { describeRule } from '../../lessons/rules.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { getLecturePlace } from '../common/lecture-address.ts';
 import { wrapText } from '../common/prose.tsx';
+import { toggleTheme } from '../common/theme.ts';
 import type { PanelProps } from './dialogs.tsx';
 
 export function Header({ scene, shownViolation: violation, onDialogChange }: PanelProps): ReactNode {
@@ -104,10 +105,4 @@ export function ThemeButton(): ReactNode {
       <Icon name="theme" />
     </button>
   );
-}
-
-function toggleTheme(): void {
-  const { dataset } = document.documentElement;
-  const systemTheme = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
-  dataset['theme'] = (dataset['theme'] ?? systemTheme) === 'dark' ? 'light' : 'dark';
 }
