@@ -240,10 +240,11 @@ test('the check does not change a simulated run', async () => {
   expect(checked.cluster.hash).toBe(unchecked.cluster.hash);
 });
 
-test('the line claims no working store once the survivor refuses a wiped majority', async () => {
+test('the line claims no working store while a wiped majority waits for the survivor, or is refused by it', async () => {
   const { play } = await start();
-  expect((await play('crash n3', 'wipe n1', 'wipe n2', 'restart n1', 'restart n2'))?.text).toContain('LOST: 3 of 3');
-  expect((await play('restart n3'))?.text).toBe('n3 restarted. n1 leads, but a member refuses it.');
+  const waiting = await play('crash n3', 'wipe n1', 'wipe n2', 'restart n1', 'restart n2');
+  expect(waiting?.text).toMatch(/There is no leader\./);
+  expect((await play('restart n3'))?.text).toMatch(/There is no leader\. A majority is 2, and only 1 can take part\.$/);
 });
 
 describe('the line turns red', () => {
