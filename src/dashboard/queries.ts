@@ -47,7 +47,8 @@ export function findQuorums(view: ClusterView, node: NodeView): Quorums {
 
 export function listUsableNodes(view: ClusterView): readonly UsableNode[] {
   return view.nodes
-    .filter((node) => node.state === 'running' && node.status?.local.isRefused !== true && canWriteLog(node))
+    .filter((node) => node.state === 'running' && canWriteLog(node))
+    .filter(({ status }) => status?.local.isRefused !== true && status?.local.isWaiting !== true)
     .map((node) => ({ id: node.id, quorums: findQuorums(view, node) }));
 }
 

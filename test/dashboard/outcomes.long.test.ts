@@ -243,7 +243,7 @@ test('the check does not change a simulated run', async () => {
 test('the line claims no working store while a wiped majority waits for the survivor, or is refused by it', async () => {
   const { play } = await start();
   const waiting = await play('crash n3', 'wipe n1', 'wipe n2', 'restart n1', 'restart n2');
-  expect(waiting?.text).toMatch(/There is no leader\./);
+  expect(waiting?.text).toMatch(/There is no leader\. A majority is 2, and no node works\./);
   expect((await play('restart n3'))?.text).toMatch(/There is no leader\. A majority is 2, and only 1 can take part\.$/);
 });
 

@@ -36,6 +36,7 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
   learner: { symbol: '△', name: 'learner', tone: 'plain' },
   starting: { symbol: '◌', name: 'starting', tone: 'warning' },
   refused: { symbol: '⊘', name: 'refused', tone: 'bad' },
+  waiting: { symbol: '◌', name: 'waiting', tone: 'warning' },
   joining: { symbol: '+', name: 'joining', tone: 'warning' },
   gone: { symbol: '-', name: 'gone', tone: 'muted' },
   unknown: { symbol: '?', name: 'unknown', tone: 'bad' },
