@@ -3,12 +3,18 @@
  * ports.
  */
 
+import { existsSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { join } from 'node:path';
 import { afterEach, assert, beforeEach, expect, test, vi } from 'vitest';
+import { sharded } from '../../../src/index.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { isObject } from '../../../src/lib/validate.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
 import { openServer } from '../../client/servers.ts';
+import { startCluster } from '../../cluster/support.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { runInProcess } from '../fake-context.ts';
 
 const realPorts = new Map<number, number>();
@@ -84,4 +90,26 @@ test('status shows the own view of a node without a leader, and no other node an
   await openNode(9001, FIVE_NODES, { leader: undefined, raft: STATUS.raft });
   await openNode(9002, FIVE_NODES);
   expect((await runInProcess(['status'])).out).toMatch(/9001 +pre_candidate/);
+});
+
+test('a shard at the default address gives no backup and deletes nothing, unless it is named', async () => {
+  const clusters = await Promise.all([1, 2].map(() => startCluster({ nodes: 1, clientPorts: true })));
+  const store = sharded(clusters.map((cluster) => cluster.client()));
+  await Promise.all(['k1', 'k2', 'k3', 'k4', 'k5', 'k6'].map((key) => store.set(key, '')));
+  await store.close();
+  realPorts.set(9001, Number(at(clusters, 0).node(1).client.split(':')[1]));
+
+  const file = join(temporaryDirectory(), 'shard.db');
+  const commands = [
+    [['snapshot', 'save', file], 'this backup has only that one shard'],
+    [['del', '--prefix', 'k'], 'has deleted nothing on the others'],
+  ] as const;
+  for (const [argv] of commands) {
+    expect(await runInProcess(argv)).toMatchObject({ code: 64, err: expect.stringContaining('is one of 2 shards') });
+  }
+  expect(existsSync(file)).toBe(false);
+  for (const [argv, note] of commands) {
+    const result = await runInProcess([...argv, '-e', '127.0.0.1:9001']);
+    expect(result).toMatchObject({ code: 0, err: expect.stringContaining(note) });
+  }
 });
