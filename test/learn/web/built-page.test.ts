@@ -47,6 +47,7 @@ function createWindow() {
     createElement: (): FakeNode => new FakeNode(document),
     createElementNS: (): FakeNode => new FakeNode(document),
     createTextNode: (text: string): FakeNode => new FakeNode(document, text),
+    querySelectorAll: (): FakeNode[] => [],
     querySelector: (selector: string): FakeNode | null => (selector === '#root' ? root : null),
   };
   const root = new FakeNode(document);
@@ -54,6 +55,11 @@ function createWindow() {
   return {
     document: Object.assign(document, { documentElement: new FakeNode(document) }),
     location: { protocol: 'file:', hash: '' },
+    history: { replaceState: ignore },
+    scrollY: 0,
+    scrollTo: ignore,
+    innerWidth: 0,
+    innerHeight: 0,
     navigator: { userAgent: '' },
     performance,
     AbortController,
@@ -66,6 +72,9 @@ function createWindow() {
     CSS: { supports: () => true },
     HTMLIFrameElement: FakeNode,
     IntersectionObserver: class {
+      readonly observe = ignore;
+    },
+    ResizeObserver: class {
       readonly observe = ignore;
     },
     MessageChannel: class {
