@@ -144,7 +144,7 @@ describe('oxide-kv snapshot', () => {
     const { port } = await startServer(node);
 
     const args = ['snapshot', 'save', join(folder, 'unconfirmed.db'), '--timeout', '1s'];
-    expect((await runCommand(args, `127.0.0.1:${port}`)).err).toMatch(/is the leader.*etcdctl/s);
+    expect((await runCommand(args, `127.0.0.1:${port}`)).err).toMatch(/is the leader.*inspect DIR/s);
   });
 
   testRestore(['lsm']);
