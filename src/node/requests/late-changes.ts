@@ -8,17 +8,18 @@
  */
 
 import { type ErrorReply, type LeaderRequest, createErrorReply } from '../../net/protocol.ts';
-import type { LogIndex } from '../../raft/entry.ts';
-import { listMembers } from '../../raft/membership.ts';
+import type { LogIndex, Term } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
-import { RAFT_SETTINGS } from '../../raft/settings.ts';
-import type { NodeOptions } from '../env.ts';
+
+/** A node without a turn for this long may have hung. No client gives up on a request sooner. */
+const HANG_MS_MIN = 500;
+/** A node that wakes up has read the requests in its sockets within this time. */
+const WAKE_UP_MS = 250;
 
 type ChangeRequest = Extract<LeaderRequest, { readonly kind: 'changeMembers' }>;
 
 interface LateChangesContext {
-  readonly options: Pick<NodeOptions, 'raft'>;
-  readonly raft: Pick<Raft, 'log'>;
+  readonly raft: Pick<Raft, 'log' | 'isLeader' | 'term'>;
   /** Between turns, this is the time of the last turn. */
   readonly nowMs: number;
 }
@@ -26,7 +27,7 @@ interface LateChangesContext {
 export class LateChanges {
   readonly #node: LateChangesContext;
   /** What this node knew before it last hung. The requests that it reads until `untilMs` may be as old as that. */
-  #hang: { readonly knownIndex: LogIndex; readonly untilMs: number } | undefined;
+  #hang: { readonly knownIndex: LogIndex; readonly term: Term; readonly untilMs: number } | undefined;
 
   constructor(node: LateChangesContext) {
     this.#node = node;
@@ -37,19 +38,19 @@ export class LateChanges {
    * request, for example if it has yet to accept the request's connection.
    */
   beginTurn(nowMs: number): void {
-    const { options, raft, nowMs: lastTurnMs } = this.#node;
-    const electionMs = options.raft?.electionMs ?? RAFT_SETTINGS.electionMs;
-
-    // Heartbeats cause far more frequent turns, unless the node is the only member.
-    const hasHung = nowMs - lastTurnMs > electionMs && listMembers(raft.log.config).length > 1;
-    if (hasHung) this.#hang = { knownIndex: this.#knownIndex, untilMs: nowMs + electionMs };
-    else if (this.#hang !== undefined && nowMs > this.#hang.untilMs) this.#hang = undefined;
+    if (this.#hang !== undefined && nowMs > this.#hang.untilMs) this.#hang = undefined;
+    if (nowMs - this.#node.nowMs <= HANG_MS_MIN) return;
+    this.#hang = { knownIndex: this.#knownIndex, term: this.#node.raft.term, untilMs: nowMs + WAKE_UP_MS };
   }
 
-  /** The newest configuration counts even before its commit is known, because its client may already have the reply. */
   get #knownIndex(): LogIndex {
-    const { commit, configIndex } = this.#node.raft.log;
-    return this.#hang?.knownIndex ?? Math.max(commit, configIndex);
+    const { log, isLeader, term } = this.#node.raft;
+    // While a leader hung, nobody can have changed the members without deposing it.
+    const isSameLeader = isLeader && term === this.#hang?.term;
+    if (this.#hang !== undefined && !isSameLeader) return this.#hang.knownIndex;
+
+    // The newest configuration counts even before its commit is known, because its client may already have the reply.
+    return Math.max(log.commit, log.configIndex);
   }
 
   /** Adds the known index to a change, unless the node that has forwarded it has done so. */
