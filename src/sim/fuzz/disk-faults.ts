@@ -55,6 +55,8 @@ export class DiskFaults {
   readonly #lyingDisks: Map<NodeId, Random> = new Map();
   /** Nodes that are partitioned from the others because their disk ignored syncs and then lost power. */
   readonly #isolatedNodes: Set<NodeId> = new Set();
+  /** The nodes that have ever stored an entry, and so have finished their first start. */
+  readonly #startedNodes: Set<NodeId> = new Set();
 
   constructor(target: FaultTarget, schedule: FaultSchedule) {
     this.#target = target;
@@ -70,8 +72,25 @@ export class DiskFaults {
 
   /** Must be called after each turn of a node, to detect when the node has finished repairing its log. */
   onTurnFinished(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
+    if (raft.durable > 0) this.#startedNodes.add(id);
     const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
     if (isRepaired && this.#repairableNodes.delete(id)) this.damagedNodes.delete(id);
+  }
+
+  /**
+   * The peers may accept a node that was wiped during the first start. It then gets a term, and is a member like any
+   * other. Returns true for the turn in which that happens.
+   */
+  detectRejoin(id: NodeId, { raft }: Observation): boolean {
+    const isAccepted = raft.term > 0 && !this.#startedNodes.has(id) && !this.#isolatedNodes.has(id);
+    return isAccepted && this.wipedNodes.delete(id);
+  }
+
+  /** Corruption can stop a node for good, and a new store would then wait for it without end. */
+  get #mayCorrupt(): boolean {
+    return (
+      this.#target.plan.hasWarmUp || this.#target.plan.nodeSettings.voters.every((id) => this.#startedNodes.has(id))
+    );
   }
 
   /** Cuts the power of a running node. If its disk has been ignoring syncs, the unwritten data is lost now. */
@@ -102,7 +121,7 @@ export class DiskFaults {
       },
       corruptSeveral: (_, random) => {
         const nodes = random.toShuffled(scheduler.runningNodes).slice(0, random.int(2, 3));
-        if (nodes.length < 2 || this.damagedNodes.size > 0) return undefined;
+        if (nodes.length < 2 || this.damagedNodes.size > 0 || !this.#mayCorrupt) return undefined;
         return nodes.map(({ id }) => this.#corrupt(id, random.pick(['flip', 'flipRecent'] as const))).join(', ');
       },
       ignoredSyncs: (id, random) => {
@@ -224,6 +243,7 @@ export class DiskFaults {
     const minority = Math.floor((nodeSettings.voters.length - 1) / 2);
     const isOverBudget = this.damagedNodes.size >= Math.max(minority, mayDamageMajority ? 1 : 0);
     if (isOverBudget || this.damagedNodes.has(id)) return false;
+    if (kind === 'corrupt' && !this.#mayCorrupt) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
     this.#damageKind = kind;
     this.damagedNodes.add(id);
