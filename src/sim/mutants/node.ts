@@ -74,7 +74,6 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true, listMembersToMeet: () => [] },
   ),
-  // This store once had this bug.
   defineMutant(
     'begins-a-second-store',
     'A majority of nodes without data elects a leader, although a member that is down may have the data of the store.',
