@@ -75,40 +75,51 @@ export class ScanRevisions {
   /**
    * Returns a revision for each shard. Together they contain every transaction that had committed before the call.
    *
-   * @throws OxideError `unavailable` if no pause has held within `timeoutMs`
+   * @throws OxideError `unavailable` if it has found no such revisions within `timeoutMs`
    */
   async choose(shards: readonly number[], range: KeyRange, timeoutMs: number): Promise<readonly number[]> {
     const { clock } = this.#access;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const chooseOnEachShard = () => Promise.all(shards.map((shard) => this.#chooseOnShard(shard, range)));
+    const chooseOnEachShard = () => Promise.all(shards.map((shard) => this.#chooseOnShard(shard, range, deadlineMs)));
     if (shards.length === 1) return chooseOnEachShard();
 
     for (;;) {
-      const revisions = await chooseOnEachShard();
-      const secondReads = await Promise.all(shards.map((shard) => this.#readKeys(shard, PAUSE_RANGE)));
-      if (secondReads.every(({ revision }, i) => revision === revisions[i])) return revisions;
+      const revisions = await this.#readUnmovedRevisions(shards, range);
+      if (revisions !== undefined) return revisions;
 
       // A scan waits for the pauses of others, because a chain of overlapping pauses would stop all transactions.
-      const isPaused = secondReads.some(({ keyValues }) => keyValues.length > 0);
+      const pauseReads = await Promise.all(shards.map((shard) => this.#readKeys(shard, PAUSE_RANGE)));
+      const isPaused = pauseReads.some(({ keyValues }) => keyValues.length > 0);
       if (isPaused && clock.nowMs() < deadlineMs) {
-        await Promise.all(secondReads.map(({ keyValues }, i) => this.waitForPauses(at(shards, i), keyValues)));
+        await Promise.all(pauseReads.map(({ keyValues }, i) => this.waitForPauses(at(shards, i), keyValues)));
         continue;
       }
 
       const outcome = await this.#runPaused(shards, chooseOnEachShard);
       if (typeof outcome !== 'string') return outcome;
-      if (clock.nowMs() >= deadlineMs) {
-        const problem = 'Cannot scan the shards between two transactions';
-        throw new OxideError('unavailable', `${problem}, because ${PAUSE_FAILURES[outcome]}`);
-      }
+      if (clock.nowMs() >= deadlineMs) throwScanFailure(PAUSE_FAILURES[outcome]);
     }
+  }
+
+  /** Returns the revisions of the shards if two reads find the same ones, and no lock of a decided transaction. */
+  async #readUnmovedRevisions(shards: readonly number[], range: KeyRange): Promise<readonly number[] | undefined> {
+    const readRevisions = async (): Promise<readonly number[] | undefined> => {
+      const reads = await Promise.all(shards.map((shard) => this.#access.applyCommitted(shard, range)));
+      return reads.some(({ released }) => released.length > 0) ? undefined : reads.map(({ revision }) => revision);
+    };
+
+    const first = (await readRevisions()) ?? (await readRevisions());
+    if (first === undefined) return undefined;
+    // The locks are checked again, because one that was undecided may have been decided before another shard was read.
+    const second = await readRevisions();
+    return first.every((revision, i) => revision === second?.[i]) ? first : undefined;
   }
 
   /**
    * Returns a revision of one shard at which no transaction has applied only some of its writes to the range. That
    * happens when a client releases just the lock that is in its way.
    */
-  async #chooseOnShard(shard: number, range: KeyRange): Promise<number> {
+  async #chooseOnShard(shard: number, range: KeyRange, deadlineMs: number): Promise<number> {
     let previous = await this.#access.applyCommitted(shard, range);
     if (previous.released.length === 0) return previous.revision;
 
@@ -126,6 +137,7 @@ export class ScanRevisions {
         return countLocks(earlier) === countLocks(current);
       });
       if (!(await Promise.all(checks)).includes(false)) return current.revision;
+      if (this.#access.clock.nowMs() >= deadlineMs) throwScanFailure('one is always half applied: stop some writers');
       previous = current;
     }
   }
@@ -198,4 +210,8 @@ export class ScanRevisions {
   #readKeys(shard: number, range: KeyRange, revision = 0): Promise<RangeRead> {
     return this.#access.query(shard, [{ ...createRangeQuery(range), revision, keysOnly: true }]);
   }
+}
+
+function throwScanFailure(reason: string): never {
+  throw new OxideError('unavailable', `Cannot scan the shards between two transactions, because ${reason}`);
 }

@@ -194,6 +194,38 @@ test('a scan of one shard reads again if a reader has just applied one of two lo
   );
 });
 
+test('a scan of one shard gives up if it always finds a transaction applied in part', async () => {
+  const store = new Store();
+  let count = 0;
+  const applyInPart = async (): Promise<void> => {
+    count += 1;
+    await createWriter(store.createClient(dieBeforeRelease), `k0a${count}`, `k1a${count}`, `k1b${count}`).write();
+    await store.createClient().transact((tx) => tx.get(`k1a${count}`));
+  };
+  await store.virtual.run(applyInPart);
+
+  const scanner = store.createClient((txn) => applyInPart().then(() => txn), 500);
+  await store.runBeside([], () => expect(store.scan(scanner, [1])).rejects.toThrow('stop some writers'));
+});
+
+test('a scan notices a decision that falls between its reads of two shards', async () => {
+  const store = new Store();
+  const { clock } = store.virtual;
+  await store.virtual.run(createWriter(store.createClient(dieBeforeRelease), 'k0a', 'k1a').write);
+
+  // The scan finds the lock on shard 2 undecided. The decision reaches shard 1 while the scan is still busy there.
+  const lateWriter = store.createClient(async (txn, shard) => {
+    if (putsKey(txn, 'k1b')) await sleepFor(clock, 100);
+    return dieBeforeRelease(txn, shard);
+  });
+  const scanner = store.createClient((txn) => sleepFor(clock, 200).then(() => txn));
+  const scan = async (): Promise<void> => {
+    await sleepFor(clock, 50);
+    expect([...(await store.scan(scanner)).keys()]).toEqual(['k0a', 'k1a', 'k1b', 'k2b']);
+  };
+  await store.runBeside([], () => Promise.all([createWriter(lateWriter, 'k1b', 'k2b').write(), scan()]));
+});
+
 describe('a pause', () => {
   test('lets a writer through, however many clients scan', async () => {
     const store = new Store();
