@@ -36,9 +36,9 @@ interface Point {
 
 let point: Point | undefined;
 let isPrinting = false;
-/** Where the reader has gone since the entry was opened. It is noted in advance, because a link scrolls at once. */
-let place: Place | undefined;
 let focusPath: string | undefined;
+/** While the page itself moves the focus, that is no act of the reader, and the view may be incomplete. */
+let isArriving = false;
 /**
  * From the opening of an entry until the reader acts, `repeat` goes to the place again whenever the layout changes. A
  * level is drawn later, the sheet may wait for the class, and a frame in a folded part of a site has no size at first.
@@ -93,19 +93,28 @@ function updatePoint(): void {
 
 /** Handles both a scroll and a resize, because a resize also scrolls, and either event may come first. */
 function updatePlace(): void {
-  if (isPrinting || hasLeftEntry()) return;
+  // The view of a failure replaces the root, and must not replace the place.
+  if (isPrinting || hasLeftEntry() || document.querySelector('#root') === null) return;
   updatePoint();
 
   if (arrival?.scrollPx === scrollY) return;
   arrival = undefined;
-  place = {
+
+  // The place is stored at once, because a link scrolls before the page learns of it.
+  const place: Place = {
     scrollPx: scrollY,
     ...(point && { point: { partPath: formatPath(point.part), share: point.share } }),
     ...(focusPath !== undefined && { focusPath }),
   };
+  updateEntryRecord({ place });
 }
 
-function noteInput({ type, target }: Event): void {
+function noteInput(event: Event): void {
+  const { type, target } = event;
+  if (isArriving) return;
+  // After Back from another site, Firefox has dropped the start of Tab that was set during the load.
+  if (event instanceof KeyboardEvent && event.key === 'Tab') repeatArrival();
+
   // A dialog will be closed when the reader returns.
   const isFocusInView =
     type === 'focusin' && target instanceof Element && target.matches('#root :not(dialog, dialog *)');
@@ -131,6 +140,10 @@ function beginsInWindow(element: Element): boolean {
   return top >= -1 && top < innerHeight && bottom > top;
 }
 
+function readStoredPlace(): Place | undefined {
+  return tryValidate(PLACE_VALIDATOR, readEntryRecord()['place']);
+}
+
 /** Scrolls to a stored place. Tab goes on where the focus was if that is in the window, and otherwise at the point. */
 function returnTo(stored: Place): void {
   const part = findByPath(stored.point?.partPath);
@@ -149,12 +162,12 @@ function returnTo(stored: Place): void {
  * with this name, or else the top of the view.
  */
 export function goToPlace(sectionName: string | undefined): void {
-  const stored = tryValidate(PLACE_VALIDATOR, readEntryRecord()['place']);
+  const stored = readStoredPlace();
   const section = sectionName === undefined ? null : document.querySelector(`#${sectionName}`);
   const isLoading = document.readyState === 'loading';
 
   const repeat = (): void => {
-    point = undefined;
+    isArriving = true;
     if (stored !== undefined) returnTo(stored);
     else if (section === null) scrollTo(0, 0);
     else scrollToTopOf(section);
@@ -162,10 +175,10 @@ export function goToPlace(sectionName: string | undefined): void {
     // A page that is opened at its top is read from its header on.
     const isAtSection = stored === undefined || (stored.scrollPx === 0 && stored.focusPath === undefined);
     if (section !== null && isAtSection && !(isLoading && scrollY === 0)) moveTabStart(section);
+    isArriving = false;
 
     // A hidden tab gets no scroll event, and its window may be resized before it is shown.
     rememberPoint();
-    place = undefined;
     focusPath = stored?.focusPath;
     arrival = { repeat, scrollPx: scrollY };
   };
@@ -185,17 +198,16 @@ export function repeatArrival(): void {
   if (!isPrinting && !hasLeftEntry()) arrival?.repeat();
 }
 
-/** Stores the place in the entry that is shown. */
-export function savePlace(): void {
-  if (place !== undefined) updateEntryRecord({ place });
-  place = undefined;
-}
-
 /** Call this once. */
 export function keepReadersPlace(): void {
   history.scrollRestoration = 'manual';
   new ResizeObserver(repeatArrival).observe(document.body);
   for (const event of ['click', 'keydown', 'focusin']) addEventListener(event, noteInput, { capture: true });
+
+  // A page that the browser has kept in memory is not opened again, and Tab would go on where it was first opened.
+  addEventListener('pageshow', ({ persisted }) => {
+    if (persisted && !hasLeftEntry() && readStoredPlace() !== undefined) goToPlace(undefined);
+  });
 
   // Browsers give up their own scroll anchoring if paddings change.
   addEventListener('scroll', updatePlace, { passive: true });
