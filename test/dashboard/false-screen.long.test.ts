@@ -110,6 +110,11 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
     const side = [leader, ...followers].slice(0, Math.floor((followers.length + 1) / 2) + 1);
     const others = [...followers, newId].filter((id) => !side.includes(id));
     await episode.type(`partition n${side.join(' n')} | n${others.join(' n')}`);
+    await episode.awaitSituation(
+      'a shortage',
+      () => episode.screen.summary.outcome?.text.includes('no majority') === true,
+    );
+    await episode.awaitSituation('a comparison of that shortage', () => true);
     await episode.type('heal');
     for (let i = 0; i < 3; i++) await episode.type('step');
     await episode.type('resume');

@@ -189,9 +189,14 @@ test(
     const pty = await openTerminal(REQUIRED_SIZE, folder);
     const student = { pty, program: 'node bin/oxide-kv.mjs', leaderPosition: 0, pauseMs: 0, isCareful: true };
     /** Plays an experiment up to the step in which its rule decides, and expects another answer there. */
-    const playUntil = async (experiment: number, stepNumber: number, changes: Partial<Step>): Promise<void> => {
+    const playUntil = async (
+      experiment: number,
+      stepNumber: number,
+      changes: Partial<Step>,
+      earlierCount = stepNumber - 1,
+    ): Promise<void> => {
       const { steps } = at(EXPERIMENTS, experiment - 1);
-      for (const step of steps.slice(0, stepNumber - 1)) await playStep(student, step);
+      for (const step of steps.slice(0, earlierCount)) await playStep(student, step);
       await playStep(student, { ...at(steps, stepNumber - 1), ...changes });
       await pressKeys(student, 'q');
     };
@@ -200,7 +205,8 @@ test(
     const actions = [...restart, { kind: 'keys', text: '.', until: 'nothing happened' } as const];
     await playUntil(12, 2, { actions, quotes: ['n3 ○ … · ·'] });
     await playUntil(13, 4, { quotes: ['n4 replaces n2'] });
-    await playUntil(14, 3, { quotes: ['get x via n1 → 2'] });
+    // Step 2 is left out, because this leader would not even send the heartbeats that its answer quotes.
+    await playUntil(14, 3, { quotes: ['get x via n1 → 2'] }, 1);
   },
 );
 
