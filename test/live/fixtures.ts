@@ -5,8 +5,10 @@
  */
 
 import { cpSync, existsSync, writeFileSync } from 'node:fs';
+import { cp } from 'node:fs/promises';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
+import { writeRefusals } from '../../src/node/peers/refusal-file.ts';
 import { writeCorruptionAlarm } from '../../src/node/recovery/corruption-alarm.ts';
 import { recordDamage } from '../../src/node/recovery/state-loss.ts';
 import { JSON_FILE_FORMAT } from '../../src/storage/checksummed-json.ts';
@@ -95,7 +97,20 @@ async function writeSingleNode(dataDir: string, engine: EngineKind): Promise<voi
   writeFileSync(`${dataDir}/node-1/LOCK.4321.file.0123abcd.example`, '');
 }
 
-const WRITERS = { '': writeCluster, '-damaged': writeDamagedCluster, '-single': writeSingleNode };
+/** Continues the healthy cluster. Node 1 has refused node 2. */
+async function writeRefusedCluster(dataDir: string): Promise<void> {
+  await cp(dataDir.replace(/-refused$/, ''), dataDir, { recursive: true });
+  const hello = { addedAtIndex: 0, receiverMembershipIndex: 0 };
+  const refusal = { by: 1, why: 'oldCopy', reason: 'the refusal of node 2', configIndex: 0, lostVoters: [] } as const;
+  writeRefusals(fs, `${dataDir}/node-2`, [{ ...refusal, senderAddedAtIndex: 0, hello }]);
+}
+
+const WRITERS = {
+  '': writeCluster,
+  '-damaged': writeDamagedCluster,
+  '-single': writeSingleNode,
+  '-refused': writeRefusedCluster,
+};
 
 for (const engine of ['memory', 'lsm'] as const) {
   for (const [suffix, write] of Object.entries(WRITERS)) {
