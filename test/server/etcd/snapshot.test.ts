@@ -143,7 +143,7 @@ test.each([
 test.each([
   ['a follower that loses its leader is refused', 1, 0, /lost its leader.*try again/],
   ['a leader that steps down is rescued', 2, 0, /^$/],
-  ['a leader without a majority names the way to a rescue', 2, 2, /is the leader.*stop the other nodes/],
+  ['a leader without a majority names the way to a rescue', 2, 2, /is the leader.*inspect DIR --keys/],
 ])('during the read, %s', async (_, leaderBefore, leaderAfter, message) => {
   await openServer(new FakeBackup(1));
   service.leader = leaderBefore;

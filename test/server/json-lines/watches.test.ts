@@ -41,7 +41,10 @@ async function watchBehindWrites(writeCount: number, concurrent: boolean) {
   });
   onTestFinished(() => connection.destroy());
 
-  for (let i = 0; i < writeCount; i++) socket.push(`${JSON.stringify({ Set: { key: 'a', value: '', concurrent } })}\n`);
+  // Each write has its own key, so that all of them are in flight together.
+  for (let i = 0; i < writeCount; i++) {
+    socket.push(`${JSON.stringify({ Set: { key: `a${i}`, value: '', concurrent } })}\n`);
+  }
   socket.push('{"Watch":{"prefix":"w","after":1}}\n');
   for (const value of VALUES) {
     service.apply(createPut('w', value));
