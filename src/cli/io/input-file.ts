@@ -2,7 +2,8 @@
  * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
  */
 
-import { createReadStream, existsSync, statSync } from 'node:fs';
+import { constants, createReadStream, existsSync, openSync, statSync } from 'node:fs';
+import { Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { concatBytes } from '../../lib/bytes.ts';
@@ -30,10 +31,21 @@ export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number):
 export async function readIfStream(path: string, action: string, context: Context): Promise<Uint8Array | undefined> {
   if (path === '-') return await context.readStdin(STREAM_BYTES_MAX);
   try {
-    return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);
+    const stats = statSync(path);
+    if (stats.isFile()) return undefined;
+    return await readAll(stats.isFIFO() ? openPipe(path) : createReadStream(path), STREAM_BYTES_MAX);
   } catch (error) {
     throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
   }
+}
+
+/**
+ * Opens a pipe so that no thread blocks on it, because the process could not exit until the writer sends more. Only
+ * Linux is known to report the end of a named pipe to the event loop.
+ */
+function openPipe(path: string): AsyncIterable<unknown> {
+  if (process.platform !== 'linux') return createReadStream(path);
+  return new Socket({ fd: openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), writable: false });
 }
 
 /** Yields the content of a file, or else `pipedBytes`, which {@link readIfStream} has returned for it. */
