@@ -3,7 +3,7 @@
  * member cannot be reached.
  */
 
-import { tryParseAddress, formatAddress } from '../../net/address.ts';
+import { tryParseAddress, formatAddress, quoteAddress } from '../../net/address.ts';
 import { type MemberChange, listMembers } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { NodeOptions } from '../env.ts';
@@ -68,7 +68,8 @@ function findAdditionConflict(
     return `${problem}; restart it with a higher --max-old-space-size in NODE_OPTIONS`;
   }
 
-  const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
+  const formatCommand = (peerAddress: string): string =>
+    `run "oxide-kv member add ${node} ${quoteAddress(peerAddress)}"`;
   const announcedAddress = hello?.peerAddress ?? '';
   const remedy =
     announcedAddress === '' ? `${formatCommand('ADDR')} with the --addr of that node` : formatCommand(announcedAddress);
