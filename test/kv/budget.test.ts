@@ -82,10 +82,10 @@ const putWithLease = (i: number): ReturnType<typeof createPut> => createPut(form
 describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
     const replica = new Replica(engine).putKeys(10);
-    const linesBefore = replica.machine.formatStateLines();
+    const linesBefore = [...replica.machine.captureStateLines()];
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
     expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'rejected', reason });
-    expect(replica.machine.formatStateLines()).toEqual(linesBefore);
+    expect([...replica.machine.captureStateLines()]).toEqual(linesBefore);
     expect(replica.apply(operation, { [limit]: cost })).toEqual(new Replica(engine).putKeys(10).apply(operation));
   });
 
@@ -104,7 +104,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
       replica.putKeys(3, '', 7n);
-      replica.machine.restore(replica.machine.appliedIndex, replica.machine.formatStateLines());
+      replica.machine.restore(replica.machine.appliedIndex, [...replica.machine.captureStateLines()]);
       expect(replica.apply(txn(putWithLease(3), txn(putWithLease(4))), limits)).toMatchObject({
         reason: 'leaseFull',
       });

@@ -69,7 +69,7 @@ describe('ChangeLog', () => {
         if (random.chance(0.05)) watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate the installation of a snapshot. The engine keeps its versions, but the in-memory queue of recent
         // changes is cleared.
-        if (random.chance(0.02)) machine.restore(machine.appliedIndex, machine.formatStateLines());
+        if (random.chance(0.02)) machine.restore(machine.appliedIndex, [...machine.captureStateLines()]);
         for (const watch of watches) {
           if (random.chance(0.8)) continue;
           const { range, after } = watch;

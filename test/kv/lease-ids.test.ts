@@ -20,7 +20,7 @@ test('a regular lease and a single-key lease with neighboring ids keep their kin
   apply(original, createExpiringPut('own', '', 5000));
   apply(original, createPut('regular', '', FIRST_SINGLE_KEY_ID));
   const machine = new StateMachine(engine);
-  machine.restore(original.appliedIndex, original.formatStateLines());
+  machine.restore(original.appliedIndex, [...original.captureStateLines()]);
   expect(machine.leases.count).toBe(2);
   // This put would renew a single-key lease. A regular lease must keep its time to live.
   apply(machine, { ...createExpiringPut('regular', '', 1), ignoreValue: true });

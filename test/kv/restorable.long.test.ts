@@ -72,7 +72,9 @@ class Replica {
     const { machine: original } = this;
     const pageQuery = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const pageJson = JSON.stringify(original.query(pageQuery), (_, value: unknown) => toJsonValue(value));
-    const writer = this.#store.beginCheckpoint({ index: original.appliedIndex, term: 1 }, original.formatStateLines());
+    const writer = this.#store.beginCheckpoint({ index: original.appliedIndex, term: 1 }, [
+      ...original.captureStateLines(),
+    ]);
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();

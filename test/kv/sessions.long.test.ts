@@ -139,7 +139,7 @@ describe('a session', () => {
     const id = openSession();
     for (const seq of [1, 2, 1_000_000]) putInSession(id, seq, 'a');
     expect(putInSession(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(createPutResponse(5, 5));
-    const lines = [...machine.formatStateLines()];
+    const lines = [...machine.captureStateLines()];
     expect(lines.at(-1)).toMatch(
       `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"responses":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
     );
@@ -177,7 +177,7 @@ describe('a session', () => {
     const cas = createLogCommand({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
     const casResponse = apply(cas);
     const copy = new StateMachine(engine);
-    copy.restore(machine.appliedIndex, machine.formatStateLines());
+    copy.restore(machine.appliedIndex, [...machine.captureStateLines()]);
     machine = copy;
     expect(putInSession(id, 1, 'v1').kind).toBe('sessionRejected');
     expect(putInSession(id, 2, 'v2')).toEqual(responses[1]);
@@ -220,7 +220,7 @@ describe('the session table', () => {
     const [first = 0, second = 0] = ids;
     putInSession(first, 1, 'a');
     const copy = new StateMachine(engine);
-    copy.restore(machine.appliedIndex, machine.formatStateLines());
+    copy.restore(machine.appliedIndex, [...machine.captureStateLines()]);
     machine = copy;
     openSession();
     expect(putInSession(second, 1, 'b').kind).toBe('sessionExpired');

@@ -48,7 +48,7 @@ function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMac
   const engine = new ModelEngine();
   for (const version of sourceEngine.versions) engine.put(version);
   const copy = new StateMachine(engine);
-  copy.restore(machine.appliedIndex, machine.formatStateLines());
+  copy.restore(machine.appliedIndex, [...machine.captureStateLines()]);
   return copy;
 }
 
@@ -101,11 +101,11 @@ describe('StateMachine', () => {
       if (result.kind === 'session') sessionIds.push(result.id);
       expect(replica.stateHash()).toBe(machine.stateHash());
       if (i % 40 !== 0) continue;
-      expect(replica.formatStateLines()).toEqual(machine.formatStateLines());
+      expect([...replica.captureStateLines()]).toEqual([...machine.captureStateLines()]);
       const engine = new ModelEngine();
       for (const version of replicaEngine.versions) engine.put(version);
       const restoredReplica = new StateMachine(engine);
-      restoredReplica.restore(replica.appliedIndex, replica.formatStateLines());
+      restoredReplica.restore(replica.appliedIndex, [...replica.captureStateLines()]);
       expect(restoredReplica.stateHash()).toBe(machine.stateHash());
       expect(restoredReplica.query({ kind: 'hash', revision: 0 })).toEqual(
         machine.query({ kind: 'hash', revision: 0 }),
@@ -187,7 +187,7 @@ describe('StateMachine', () => {
     apply(machine, { kind: 'leaseGrant', id: -8n, ttlSeconds: 60 });
     apply(machine, put('\xff', '1', 7n));
     apply(machine, put('k', '1', 7n));
-    const lines = machine.formatStateLines();
+    const lines = [...machine.captureStateLines()];
     const restoreFrom = (stateLines: readonly string[]): (() => void) => {
       return () => new StateMachine(engine).restore(machine.appliedIndex, stateLines);
     };
@@ -217,7 +217,7 @@ describe('StateMachine', () => {
     applyCommand(machine, { kind: 'openSession', id: undefined });
     apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     applyCommand(machine, createSessionCommand(1, put('a', '1', 7n)));
-    const lines = machine.formatStateLines();
+    const lines = [...machine.captureStateLines()];
     const captured = machine.captureStateLines();
 
     applyCommand(machine, createLogCommand(put('b', '1', 7n), { id: 1, seq: 2, ackedBelow: 2 }));

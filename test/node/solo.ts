@@ -217,11 +217,9 @@ export function createSnapshotPart(
   const fs = createDisk();
   const store = new MemoryStore({ fs, directory: `${DIRECTORY}/snapshots` });
   finishCheckpoint(
-    new Checkpoints(store).begin(
-      position,
-      bootstrapConfig([1, 2, 3]),
-      new StateMachine(store.engine).formatStateLines(),
-    ),
+    new Checkpoints(store).begin(position, bootstrapConfig([1, 2, 3]), [
+      ...new StateMachine(store.engine).captureStateLines(),
+    ]),
   );
   const bytes = fs.peekFile(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);
   const checksum = crc32(bytes);

@@ -45,7 +45,7 @@ function applyAndRestore(commands: readonly Command[]): StateMachine {
   for (const command of commands) machine.apply(machine.appliedIndex + 1, encodeCommand(command));
 
   const restored = new StateMachine(engine);
-  restored.restore(machine.appliedIndex, machine.formatStateLines());
+  restored.restore(machine.appliedIndex, [...machine.captureStateLines()]);
   return restored;
 }
 
@@ -58,7 +58,7 @@ const USES: Readonly<Record<string, () => unknown>> = {
 
   sessions() {
     const machine = applyAndRestore(IDS.map((id) => ({ kind: 'openSession', id })));
-    expect(machine.formatStateLines().join()).toContain(`"session":${IDS[0]}`);
+    expect([...machine.captureStateLines()].join()).toContain(`"session":${IDS[0]}`);
   },
 
   'sequence numbers'() {
@@ -66,7 +66,7 @@ const USES: Readonly<Record<string, () => unknown>> = {
       return { kind: 'operation', operation: createPut('a', ''), session: { id: 1, seq, ackedBelow: 0 } };
     });
     const machine = applyAndRestore([{ kind: 'openSession', id: 1 }, ...writes]);
-    expect(machine.formatStateLines().join()).toContain(`"seq":${IDS[0]}`);
+    expect([...machine.captureStateLines()].join()).toContain(`"seq":${IDS[0]}`);
   },
 
   'HTTP/2 streams'() {

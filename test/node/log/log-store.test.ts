@@ -25,7 +25,7 @@ import {
 } from './log-store-fixture.ts';
 
 /** The serialized state of a state machine that has applied nothing. */
-const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
+const EMPTY_STATE = [...new StateMachine(new MemoryEngine()).captureStateLines()];
 
 /** Formats the entries `from` to `to` of a term as `formatLog()` does. */
 function formatRange(term: number, from: number, to: number): readonly string[] {

@@ -97,7 +97,7 @@ describe.each<[string, Query]>([
     const replies = fixture.submit(query);
     fixture.runTurn();
     engine.replace([...engine.freeze()].flat());
-    machine.restore(machine.appliedIndex, machine.formatStateLines());
+    machine.restore(machine.appliedIndex, [...machine.captureStateLines()]);
     fixture.finish();
     expect(replies).toMatchObject([{ result }]);
   });

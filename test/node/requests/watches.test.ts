@@ -244,7 +244,7 @@ test('each watch receives exactly the changes in its range', LONG, () => {
       const operation = generateOperation(random, model.revision);
       machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(operation)));
       model.apply(operation);
-      if (random.chance(0.02)) machine.restore(machine.appliedIndex, machine.formatStateLines());
+      if (random.chance(0.02)) machine.restore(machine.appliedIndex, [...machine.captureStateLines()]);
       if (random.chance(0.1)) {
         const afterRevision = random.chance(0.5) ? model.revision : random.int(0, model.revision);
         const listener = new Listener(generateRange(random), afterRevision);

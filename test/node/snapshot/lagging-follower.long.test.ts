@@ -100,7 +100,7 @@ function buildSnapshot(keyCount: number, valueBytes: number): Uint8Array {
     machine.apply(i + 1, encodeCommand(createLogCommand(createPut(key, value))));
   }
   finishCheckpoint(
-    new Checkpoints(store).begin(SNAPSHOT_POSITION, bootstrapConfig([1, 2, 3]), machine.formatStateLines()),
+    new Checkpoints(store).begin(SNAPSHOT_POSITION, bootstrapConfig([1, 2, 3]), [...machine.captureStateLines()]),
   );
   return fs.peekFile(`${DIRECTORY}/${SNAPSHOT_NAME}`);
 }
