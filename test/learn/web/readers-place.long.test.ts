@@ -153,6 +153,28 @@ for (const [browserName, options, drive] of BROWSERS) {
       }
     });
 
+    test('the keyboard goes on without the class from the section that it is in, and keeps that place', async () => {
+      const pageServer = await PageServer.start({ host: '127.0.0.1', port: 0 });
+      onTestFinished(() => pageServer.close());
+      const [url] = pageServer.urls;
+      await fetch(`${url}class?token=${pageServer.teacherToken}&section=request-vote`, { method: 'PUT' });
+      const { open, press, run } = await drive();
+      await open(url);
+      await expect.poll(() => run(() => location.hash)).toBe('#request-vote');
+      await pageServer.close();
+      await expect.poll(() => run(() => document.body.innerText)).toContain('No connection');
+
+      const readSection = (): Promise<unknown> => run(() => document.activeElement?.closest('main > section')?.id);
+      do {
+        await press('Tab');
+        expect(await readSection()).toBe('request-vote');
+      } while ((await run(() => document.activeElement?.textContent)) !== 'Go on without the class');
+      await press('Enter');
+      await expect.poll(() => run(() => document.body.innerText)).not.toContain('No connection');
+      await press('Tab');
+      expect(await readSection()).toBe('two-candidates');
+    });
+
     test('a reload returns to a place that is drawn late: on a sheet that waits for its server, and in a level', async () => {
       const pageServer = await PageServer.start({ host: '127.0.0.1', port: 0 });
       onTestFinished(() => pageServer.close());
