@@ -292,6 +292,16 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => verdict.innerText()).toBe('Leader Completeness violated');
   });
 
+  test('takes an Enter that is held on "Hint" as one press', async () => {
+    const page = await openPage('figure-8', { reducedMotion: 'reduce' });
+    const hintButton = page.locator('[aria-busy=false] [data-hint]');
+    await hintButton.focus();
+    for (let i = 0; i < 10; i++) await page.keyboard.down('Enter');
+    await page.keyboard.up('Enter');
+    await page.getByText(/Hint:|The solution begins/).waitFor();
+    expect(await hintButton.innerText()).toBe('Hint');
+  });
+
   test('lets the reader stop and revive the cluster of five servers', async () => {
     const page = await openPage('five-servers');
     await page.locator('#five-servers .figure[aria-busy=false]').waitFor();

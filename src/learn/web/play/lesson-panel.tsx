@@ -1,6 +1,6 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
 
-import { type MouseEvent, type ReactNode, useEffect, useRef } from 'react';
+import { type KeyboardEvent, type MouseEvent, type ReactNode, useEffect, useRef } from 'react';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
@@ -196,9 +196,12 @@ function renderButton([label, target, attributes]: LessonButton, i: number): Rea
     if (typeof target === 'string') location.assign(`#${target}`);
     else void target();
   };
+  const ignoreHeldEnter = (event: KeyboardEvent): void => {
+    if (event.key === 'Enter' && event.repeat && !isRepeatable) event.preventDefault();
+  };
 
   return (
-    <button key={i} className={i === 0 ? 'primary' : ''} {...attributes} onClick={press}>
+    <button key={i} className={i === 0 ? 'primary' : ''} {...attributes} onClick={press} onKeyDown={ignoreHeldEnter}>
       {wrapText(label)}
     </button>
   );
