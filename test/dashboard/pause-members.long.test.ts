@@ -1,7 +1,7 @@
 /** Tests changes of members and reads in a pause of the real demo. worksheet.long.test.ts plays their experiments. */
 
 import { expect, test } from 'vitest';
-import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
+import { countUpVoters, summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { until } from '../support/until.ts';
 import { PausedDemo } from './paused-demo.ts';
 
@@ -61,6 +61,25 @@ test('a joint configuration outlasts the timeout of its command, and the end of 
   await demo.run('crash all');
   await demo.cluster.stop();
   expect(await removal).toMatch(/^remove n3 failed/);
+});
+
+test('a majority of C-new is not counted as one while its nodes still use C-old,new', async () => {
+  const demo = await startDemo();
+  const response = demo.run('replace n2');
+  await demo.awaitNext(/add n4/);
+  await demo.run('run until joint consensus');
+  await demo.stepUntilNext(/C-new/);
+  const readCounts = (): readonly string[] =>
+    countUpVoters(demo.cluster.view()).map(({ voters, upCount }) => `${upCount} of ${voters.join()}`);
+
+  // Only n1 has C-new, so n3 and n4 need a majority of C-old too.
+  await demo.run('partition n1 n2 | n3 n4');
+  await expect.poll(readCounts).toEqual(['1 of 1,3,4']);
+  await demo.run('run until no leader');
+  await expect.poll(readCounts).toEqual(['1 of 1,2,3', '2 of 1,3,4']);
+
+  for (const command of ['heal', 'resume']) await demo.run(command);
+  expect(await response).toBe('n4 replaces n2 as a voter');
 });
 
 test('a change is completed although its leader crashes with the only copy of C-old,new', async () => {
