@@ -53,7 +53,7 @@ export class LateChanges {
     return Math.max(log.commit, log.configIndex);
   }
 
-  /** Adds the known index to a change, unless the node that has forwarded it has done so. */
+  /** Adds the known index to a change, unless its client or the node that has forwarded it has done so. */
   addKnownIndex(request: LeaderRequest): LeaderRequest {
     if (request.kind !== 'changeMembers') return request;
     return { ...request, knownIndex: request.knownIndex ?? this.#knownIndex };
