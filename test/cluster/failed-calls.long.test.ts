@@ -179,6 +179,14 @@ test('a replacement that is committed just after its timeout is not undone', () 
     expect(describeNodes(cluster)).toBe('n1 voter, n3 voter, n4 voter');
   }));
 
+test('a replacement that has waited for another of the same node adds no voter', () =>
+  runOnCluster(async (cluster) => {
+    const replacing = cluster.replaceNode(2);
+    await expect(cluster.replaceNode(2)).rejects.toThrow('There is no node 2');
+    expect(await replacing).toMatchObject({ id: 4 });
+    expect(describeNodes(cluster)).toBe('n1 voter, n3 voter, n4 voter');
+  }));
+
 test('a restart fails if its node is removed meanwhile', () =>
   runOnCluster(async (cluster) => {
     await cluster.client().changeMembers([{ kind: 'remove', node: 3 }]);
