@@ -62,9 +62,10 @@ const PRELOAD_SCRIPT = `
     };
   }`;
 
+/** The folder `data` is also the temporary folder, in which npx keeps files, so a store needs its own folder there. */
 const COMMANDS = {
-  serve: (port: number) => `serve --nodes 1 --data data --client-port ${port}`,
-  node: (port: number) => `node --data data --addr 127.0.0.1:${port} --client-addr 127.0.0.1:${port + 1}`,
+  serve: (port: number) => `serve --nodes 1 --data data/store --client-port ${port}`,
+  node: (port: number) => `node --data data/store --addr 127.0.0.1:${port} --client-addr 127.0.0.1:${port + 1}`,
   demo: (port: number) => `demo --plain --nodes 1 --client-port ${port}`,
   // This command has no thread, so it is held only after its shutdown.
   learn: (port: number) => `learn --port ${port}`,
