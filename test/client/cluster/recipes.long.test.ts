@@ -31,7 +31,7 @@ async function checkLeaderRecipe(run: FaultRun): Promise<void> {
 async function checkConfigRecipe(run: FaultRun): Promise<void> {
   const lastLines = new Map<string, string>();
   run.spawn(async (process, name) => {
-    const console = { log: (line: string) => lastLines.set(name, line) };
+    const console = { log: (line: string) => lastLines.set(name, line), error: () => undefined };
     // The recipe fails if it cannot read the present value. Its server is then started again.
     for (;;) await runRecipe('config', process, { console }).catch(ignoreExpectedError);
   });
@@ -39,10 +39,11 @@ async function checkConfigRecipe(run: FaultRun): Promise<void> {
   let color = '';
   for (let shade = 0; run.hasFaults; shade++) {
     color = `grey ${shade}`;
-    await run.client.set('config', JSON.stringify({ color }));
+    await run.client.set('config/color', color);
     await run.sleep(1000);
   }
-  await run.until(() => PROCESS_NAMES.every((name) => lastLines.get(name) === `The color is ${color}`));
+  const lastLine = JSON.stringify({ 'config/color': color });
+  await run.until(() => PROCESS_NAMES.every((name) => lastLines.get(name) === lastLine));
 }
 
 type Coordinator = { readonly shouldRun: (key: string, ttlMs: number) => Promise<boolean> };
