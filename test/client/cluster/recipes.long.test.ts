@@ -1,7 +1,7 @@
 /** Tests that the recipes in the guides work while their processes and the nodes fail. */
 
 import { test } from 'vitest';
-import { ignoreExpectedError } from '../../../src/lib/errors.ts';
+import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { compileExample, findCodeBlocks } from '../../support/readme.ts';
 import { listSeeds } from '../../support/seed.ts';
@@ -33,7 +33,7 @@ async function checkConfigRecipe(run: FaultRun): Promise<void> {
   run.spawn(async (process, name) => {
     const console = { log: (line: string) => lastLines.set(name, line), error: () => undefined };
     // The recipe fails if it cannot read the present value. Its server is then started again.
-    for (;;) await runRecipe('config', process, { console }).catch(ignoreExpectedError);
+    for (;;) await runRecipe('config', process, { console, OxideError }).catch(ignoreExpectedError);
   });
 
   let color = '';
