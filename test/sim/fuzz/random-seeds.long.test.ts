@@ -34,10 +34,8 @@ test('finds no violation with continuous membership changes', () => {
 });
 
 test('the operator also restarts a member that a stray refuses as removed', async () => {
-  const omittedFaults = Array.from({ length: 22 }, (_, i) => i + 1).filter((number) => number !== 19);
-  const options = ['--seed', '1500144', '--profile', 'membership', '--omit', omittedFaults.join(), '--trace'];
-  const { code, out } = await runInProcess(['sim', ...options]);
-  const situation = ['is refused by n8: n4 is no longer a member', 'the strays are stopped'];
+  const { code, out } = await runInProcess(['sim', '--seed', '1500558', '--profile', 'membership', '--trace']);
+  const situation = ['is refused by n6: n2 is no longer a member', 'the strays are stopped'];
   expect(
     situation.filter((text) => !out.includes(text)),
     'the run has changed: find another seed',
