@@ -98,7 +98,8 @@ const HABITS: Readonly<Record<string, Habit>> = {
     await go('Back');
   },
   'a resize, a print and a reload': async ({ go, resize, print }, { expectPlace }) => {
-    await resize(700, 800);
+    // Two columns stay. If they become one, the page follows the left column, and these links are in the right one.
+    await resize(1000, 700);
     await expectPlace('a resize');
     await print();
     await expectPlace('a print');
