@@ -58,7 +58,9 @@ export async function awaitConvergence(cluster: Cluster): Promise<void> {
     const raftStatuses = cluster.view().nodes.map((node) => node.status?.raft);
     const applied = new Set(raftStatuses.map((raft) => raft?.applied));
     const hasLeader = cluster.view().leader !== 0;
-    return hasLeader && applied.size === 1 && raftStatuses.every((raft) => raft?.applied === raft?.commit);
+    // Right after the first election, the last statuses agree too, although a follower may still have an empty log.
+    if (!hasLeader || applied.has(0)) return false;
+    return applied.size === 1 && raftStatuses.every((raft) => raft?.applied === raft?.commit);
   });
 }
 
