@@ -14,6 +14,8 @@ const CLUSTER_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const ENGINES = ['memory', 'lsm'] as const;
 export const DEFAULT_CLIENT_PORT = 9001;
+/** A demo has ports of its own, so that the programs of a stopped store do not write to it. */
+export const DEMO_CLIENT_PORT = 9101;
 
 export const ENGINE_OPTION = new Option(
   '--engine <ENGINE>',
@@ -49,13 +51,13 @@ export const TRANSPORT_OPTION = new Option(
   .choices(['channel', 'tcp'])
   .helpGroup(HEADINGS.cluster);
 
-/** The option that sets the client ports of a cluster that runs in one process. */
-export const CLIENT_PORT_OPTION = new Option(
-  '--client-port <PORT>',
-  `Client port of the first node; the others use the next ports (default: ${DEFAULT_CLIENT_PORT}; 0: any free ports)`,
-)
-  .argParser(parsePort)
-  .helpGroup(HEADINGS.clients);
+/** Creates the option that sets the client ports of a cluster that runs in one process. */
+export function createClientPortOption(
+  defaultPort: number,
+): Option<'--client-port <PORT>', undefined, undefined, number> {
+  const description = `Client port of the first node; the others use the next ports (default: ${defaultPort}; 0: any free ports)`;
+  return new Option('--client-port <PORT>', description).argParser(parsePort).helpGroup(HEADINGS.clients);
+}
 
 export const CONNECTIONS_OPTION = new Option(
   '--connections-per-address <N>',

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, assert, beforeEach, expect, test, vi } from 'vitest';
-import { sharded } from '../../../src/index.ts';
+import { Cluster, sharded } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { isObject } from '../../../src/lib/validate.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
@@ -66,6 +66,46 @@ test.each([
   expect(await runInProcess(['snapshot'])).toMatchObject({ code: 0, out: expect.stringContaining('9003 has saved') });
   expect(await runInProcess(['status', '--node'])).toMatchObject({ code: 69 });
   expect(await runInProcess(['set', 'a', '2', '-e', '127.0.0.1:9001'])).toMatchObject({ code: 69 });
+});
+
+test.each([
+  ['down', false],
+  ['frozen', true],
+])('commands name the -e of a demo, which works while its first two nodes are %s', async (_, areFrozen) => {
+  const ports = { 1: 9101, 2: 9102, 3: 9103, 4: 9104, 5: 9105 };
+  if (areFrozen) for (const port of [9101, 9102]) (await openNode(port, ports)).deliver = () => undefined;
+  const third = await openNode(9103, ports);
+
+  const commands = ['set a 1', 'set a 1 --json', 'get a -e 127.0.0.1:9001', 'status', 'status --node', 'snapshot'];
+  for (const command of [...commands, 'member list', 'export -', 'snapshot save -']) {
+    const { code, out, err } = await runInProcess(command.split(' '));
+    expect([command, code, out + err]).toEqual([
+      command,
+      69,
+      expect.stringContaining('a demo, give -e 127.0.0.1:9101'),
+    ]);
+  }
+  expect(third.requests).toEqual([]);
+
+  expect(await runInProcess(['set', 'a', '1', '-e', '127.0.0.1:9101'])).toMatchObject({ code: 0 });
+  expect(third.writeCount).toBe(1);
+  expect(await runInProcess(['status', '--node', '-e', '127.0.0.1:9101'])).toMatchObject({ code: 69 });
+});
+
+test.each([
+  [[], 9101],
+  [['--client-port', '9001'], 9001],
+])('a demo with the options %j begins at port %i', async (options, basePort) => {
+  const start = vi.spyOn(Cluster, 'start').mockRejectedValue(new Error('Not started'));
+  await runInProcess(['demo', '--plain', ...options]);
+  expect(start.mock.calls[0]?.[0]?.clientPorts).toEqual({ basePort });
+});
+
+test('a command for a demo that does not run never goes to the store', async () => {
+  const store = await openNode(9001, FIVE_NODES);
+  const { code, err } = await runInProcess(['set', 'a', '1', '-e', '127.0.0.1:9101']);
+  expect([code, err]).toEqual([69, expect.stringMatching(/refused\. Start one with `oxide-kv demo`\n$/)]);
+  expect(store.requests).toEqual([]);
 });
 
 test('commands find a store that has removed its first node', async () => {
