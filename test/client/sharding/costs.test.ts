@@ -4,8 +4,11 @@
  */
 
 import { describe, expect, test } from 'vitest';
+import { sleepFor } from '../../../src/client/clock.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 import type { TransactionAttempt } from '../../../src/client/transaction.ts';
+import { createPut, createTxn } from '../../../src/kv/operation.ts';
+import { Random } from '../../../src/lib/random.ts';
 import { VirtualShards } from './virtual-shards.ts';
 
 /** The latency of each request, and therefore also of a batch of parallel requests. */
@@ -62,4 +65,36 @@ describe('a transaction over shards', () => {
       expect(await shards.run(() => reader.transact(writeKeys(key)))).toBeLessThanOrEqual(4000);
     },
   );
+});
+
+describe('a lock that its client rolls back', () => {
+  test('delays a write only until then', async () => {
+    const shards = createShards();
+    const [ann, bob] = [createClient(shards, 'ann'), createClient(shards, 'bob')];
+    const [home] = shards.createConnections();
+    let bobsWrite: Promise<unknown> | undefined;
+
+    // Ann locks 1a, and then fails at the home shard, where 0a has changed. Her second attempt writes nothing.
+    const transfer = async (tx: TransactionAttempt): Promise<void> => {
+      if ((await tx.get('0a')) !== undefined) return;
+      await home?.executeOperation(createTxn([], [createPut('0a', 'changed')]));
+      writeKeys('0a', '1a')(tx);
+      bobsWrite = sleepFor(shards.clock, 1.5 * REQUEST_MS).then(() => bob.transact(writeKeys('1a')));
+    };
+    const elapsedMs = await shards.run(async () => {
+      await ann.transact(transfer);
+      await bobsWrite;
+    });
+
+    // These are the change of 0a, Ann's record, lock, decision and rollback, and Bob's two attempts.
+    expect(shards.entryCount).toBe(7);
+    expect(elapsedMs).toBeLessThan(20 * REQUEST_MS);
+  });
+
+  test.each([1, 2, 3, 4, 5])('stalls none of three writers on three shards (seed %i)', async (seed) => {
+    const random = new Random(seed);
+    const shards = new VirtualShards(3, () => random.int(1, REQUEST_MS));
+    const write = (name: string) => createClient(shards, name).transact(writeKeys('0a', '1a', '2a'));
+    expect(await shards.run(() => Promise.all(['ann', 'bob', 'carl'].map(write)))).toBeLessThan(1000);
+  });
 });
