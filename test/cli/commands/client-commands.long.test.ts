@@ -209,6 +209,14 @@ describe('scan', () => {
     );
   });
 
+  test('--watch fetches no more pages than it prints', async () => {
+    for (let i = 0; i < 25_000; i++) service.data.set(`v/${i}`, Buffer.from(''));
+    expect(await runCommand(['scan', 'v/', '--watch', '--limit', '1'])).toMatchObject({ code: 0, out: 'v/0\t\n' });
+    const queries = service.requests.flatMap((request) => (request.kind === 'query' ? [request.query] : []));
+    // The first query looks for the marker of a shard.
+    expect(queries).toMatchObject([{ limit: 1 }, { limit: 2 }]);
+  });
+
   test('control characters in keys and values do not reach a terminal', async () => {
     service.data.set(toLatin1(Buffer.from(TEXT_WITH_CONTROL_CHARACTERS)), Buffer.from(TEXT_WITH_CONTROL_CHARACTERS));
     const { out } = await runCommand(['scan'], { isTty: true });

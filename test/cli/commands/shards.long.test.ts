@@ -6,12 +6,14 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { catchErrorCode, sendLine } from '../../cluster/support.ts';
 import { sharedDirectory } from '../../support/directories.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
+import { until } from '../../support/until.ts';
+import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
 const folder = sharedDirectory();
@@ -133,6 +135,35 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
+  });
+});
+
+describe.each([1, 2])('scan --watch on %i clusters', (clusterCount) => {
+  test('lists in byte order, and then prints each change since the listing once', async () => {
+    const endpoint = [a, b].slice(0, clusterCount).join('+');
+    const client = await connect(endpoint);
+    for (const key of KEYS.toReversed()) await client.set(key, 'old');
+    // The shards get revisions that are far apart.
+    for (let i = 0; i < 20; i++) await client.set('k1', 'old');
+
+    // The reader takes the first line, and the next one only after all keys have changed.
+    const context = createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
+    const writeAndWait = context.out.writeAndWait.bind(context.out);
+    context.out.writeAndWait = async (chunk) => {
+      if (context.outSink.text === '') await client.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
+      await writeAndWait(chunk);
+    };
+    const exit = run(['scan', '--watch', '--limit', '13'], context);
+    const listLines = (): string[] => context.outSink.text.split('\n').slice(0, -1);
+    await until('the changes are printed', () => listLines().length >= 12);
+    await client.delete('k2');
+    await client.set('k2', 'beyond the limit');
+    await client.close();
+
+    expect(await exit).toBe(0);
+    expect(listLines().slice(0, 6)).toEqual(KEYS.map((key) => `${key}\told`));
+    expect(listLines().slice(6, 12).toSorted()).toEqual(KEYS.map((key) => `${key}\tnew`));
+    expect(listLines().slice(12)).toEqual(['k2']);
   });
 });
 
