@@ -54,6 +54,15 @@ export function isBeingPromoted(status: StatusDocument): boolean {
   return role === 'promoting' || role === 'joining';
 }
 
+/**
+ * Whether the members of a status include all changes up to `readIndex`, and none that may still be lost. A node uses
+ * the newest configuration in its log, even before that is committed (§6). An etcd reports only committed members.
+ */
+export function hasCommittedMembers(status: StatusDocument, readIndex: number): boolean {
+  const configIndex = Number(getValueAtPath(status, 'raft', 'config_index') ?? 0);
+  return Number(getValueAtPath(status, 'raft', 'commit')) >= Math.max(configIndex, readIndex);
+}
+
 export function getClusterName({ cluster }: StatusDocument): string {
   return toText(cluster);
 }

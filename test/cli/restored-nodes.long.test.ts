@@ -128,6 +128,7 @@ test('empty nodes wait for a restored member, and serve no keys when it runs', a
   await expect.poll(() => runAt(2, 'status')).toMatchObject(failedStatus);
   for (const id of [2, 3]) expect(await fetchStatusCode(id, '/readyz')).toBe(503);
   expect((await runAt(2, 'get', 'x', '--timeout', '500')).err).toContain('comes from the restore of a backup');
+  expect(await runAt(2, 'member', 'list', '--timeout', '500')).toMatchObject({ code: 69, out: '' });
 });
 
 test('two voters that differ fail their health checks, until the operator has removed one', async () => {
@@ -141,6 +142,8 @@ test('two voters that differ fail their health checks, until the operator has re
     expect(await Promise.all(paths.map((path) => fetchStatusCode(id, path)))).toEqual([503, 503, 200, 200]);
     expect(await runAt(id, 'status')).toMatchObject({ code: 1, out: expect.stringContaining(DISPUTE_TEXT) });
     expect((await runAt(id, 'get', 'x', '--timeout', '1000')).err).toContain(DISPUTE_TEXT);
+
+    expect(await runAt(id, 'member', 'list')).toMatchObject({ code: 0, err: '' });
 
     const saving = await runAt(id, 'snapshot', 'save', `${backup}.${id}`);
     expect(saving).toMatchObject({

@@ -1,17 +1,19 @@
 /**
- * Keeps a membership change from taking effect after its client has given up on it. A change has no session. If a node
- * hangs with a removal in its socket, the client repeats the removal elsewhere, and may then add the member again. The
- * old request would remove that new member.
+ * Keeps a membership change from taking effect after its client has given up on it. A change has no session. If the
+ * network or a hanging node holds a removal back, the client repeats the removal elsewhere, and may then add the member
+ * again. The old request would remove that new member.
  *
- * So the node that takes a change from a client notes how far it knew the log, and the leader refuses the change if the
- * member was added after that.
+ * So a change says how far its sender knew the log, and the leader refuses the change if the member was added after
+ * that. Our client sends a read index. The other protocols have no field for it, so the node that takes the change adds
+ * its own index, which covers a hang of that node, but no delay in the network.
  */
 
 import { type ErrorReply, type LeaderRequest, createErrorReply } from '../../net/protocol.ts';
+import { LATE_CHANGE_TEXT } from '../../net/request-kinds.ts';
 import type { LogIndex, Term } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
 
-/** A node without a turn for this long may have hung. No client gives up on a request sooner. */
+/** A node that has not been awake for this long may have hung. No client gives up on a request sooner. */
 const HANG_MS_MIN = 500;
 /** A node that wakes up has read the requests in its sockets within this time. */
 const WAKE_UP_MS = 250;
@@ -28,18 +30,21 @@ export class LateChanges {
   readonly #node: LateChangesContext;
   /** What this node knew before it last hung. The requests that it reads until `untilMs` may be as old as that. */
   #hang: { readonly knownIndex: LogIndex; readonly term: Term; readonly untilMs: number } | undefined;
+  #awakeAtMs = -Infinity;
 
   constructor(node: LateChangesContext) {
     this.#node = node;
   }
 
   /**
-   * Call this method before each turn. A node that wakes up may learn of the new members before it reads an old
-   * request, for example if it has yet to accept the request's connection.
+   * Call this method before each turn, and regularly in between. A node that wakes up may learn of the new members
+   * before it reads an old request, for example if it has yet to accept the request's connection.
    */
-  beginTurn(nowMs: number): void {
+  recordAwake(nowMs: number): void {
+    const gapMs = nowMs - Math.max(this.#awakeAtMs, this.#node.nowMs);
+    this.#awakeAtMs = nowMs;
     if (this.#hang !== undefined && nowMs > this.#hang.untilMs) this.#hang = undefined;
-    if (nowMs - this.#node.nowMs <= HANG_MS_MIN) return;
+    if (gapMs <= HANG_MS_MIN) return;
     this.#hang = { knownIndex: this.#knownIndex, term: this.#node.raft.term, untilMs: nowMs + WAKE_UP_MS };
   }
 
@@ -63,7 +68,7 @@ export class LateChanges {
   findRejection({ changes, knownIndex = Infinity }: ChangeRequest): ErrorReply | undefined {
     const lateChange = changes.find(({ node }) => this.#node.raft.log.findLastAddition(node) > knownIndex);
     if (lateChange === undefined) return undefined;
-    const problem = `The node that took this request did not know yet that node ${lateChange.node} was added`;
+    const problem = `${LATE_CHANGE_TEXT} that node ${lateChange.node} was added`;
     return createErrorReply('unavailable', `${problem}; check the members, and try again at another node`);
   }
 }

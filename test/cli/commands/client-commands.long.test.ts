@@ -463,7 +463,18 @@ describe('member', () => {
     expect(json).toMatchObject({ cluster: 'test', leader: 2 });
   });
 
-  test('add, promote and remove each send one request and report the result', async () => {
+  test.each([
+    ['whose newest members are not committed', { raft: { ...STATUS.raft, configIndex: 10 } }, 'not committed yet'],
+    ['that is not ready, in a store that was never written', { revision: 1 }, 'It stands in for a lost store'],
+  ])('list fails at a node %s', async (_, fields, reason) => {
+    service.status = { ...STATUS, members: [], ...fields };
+    const notReady = { kind: 'error', code: 'unavailable', message: reason } as const;
+    service.intercept = ({ kind }) => (kind === 'ready' && 'revision' in fields ? notReady : undefined);
+    const result = await runCommand(['member', 'list', '--timeout', '500']);
+    expect(result).toMatchObject({ code: 69, out: '', err: expect.stringContaining(reason) });
+  });
+
+  test('add, promote and remove each send one change with a read index, and report the result', async () => {
     expect((await runCommand(['member', 'add', '4', '127.0.0.1:8004'])).out).toBe(
       'Node 4 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m` has succeeded at node 4\n',
     );
@@ -471,20 +482,18 @@ describe('member', () => {
     await runCommand(['member', 'promote', '5']);
     const removeResult = await runCommand(['member', 'remove', '1', '--json']);
     expect(removeResult).toEqual({ code: 0, out: '{"ok":true,"index":4}\n', err: '' });
-    expect(service.requests.filter(({ kind }) => kind !== 'status')).toEqual([
-      { kind: 'changeMembers', changes: [{ kind: 'add', node: 4, address: '127.0.0.1:8004' }] },
-      { kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 5, address: '[::1]:8005' }] },
-      { kind: 'changeMembers', changes: [{ kind: 'promote', node: 5 }] },
-      { kind: 'changeMembers', changes: [{ kind: 'remove', node: 1 }] },
+    const change = { kind: 'changeMembers', knownIndex: service.status.raft.commit };
+    expect(service.requests.filter(({ kind }) => kind === 'changeMembers')).toEqual([
+      { ...change, changes: [{ kind: 'add', node: 4, address: '127.0.0.1:8004' }] },
+      { ...change, changes: [{ kind: 'addLearner', node: 5, address: '[::1]:8005' }] },
+      { ...change, changes: [{ kind: 'promote', node: 5 }] },
+      { ...change, changes: [{ kind: 'remove', node: 1 }] },
     ]);
   });
 
   test('a rejection is reported with a message, a code and exit code 1', async () => {
-    service.intercept = () => ({
-      kind: 'error',
-      code: 'already_member',
-      message: 'Node 4 is a member already',
-    });
+    service.intercept = ({ kind }) =>
+      kind === 'query' ? undefined : { kind: 'error', code: 'already_member', message: 'Node 4 is a member already' };
     const argv = ['member', 'add', '4', '127.0.0.1:8004'];
     expect(await runCommand(argv)).toMatchObject({
       code: 1,

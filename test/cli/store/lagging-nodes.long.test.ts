@@ -150,10 +150,8 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine, a node', requireP
     expect(backupOfNextEndpoint).toBe(KEY_COUNT);
     for (const readWatch of [readOldWatch, readNewWatch]) await expect.poll(readWatch).toMatch(/"events"|"error"/);
 
-    // If the node knows no leader, another one gives the list.
-    const hasLeader = getStatus(cluster, 3)?.raft.leader !== 0;
-    expect(memberList.code).toBe(0);
-    expect(memberList.err.includes('Warning: this list may be old')).toBe(hasLeader);
+    // Another node gives the list.
+    expect(memberList).toMatchObject({ code: 0, err: '' });
 
     cluster.node(3).setDisk('healthy');
     cluster.heal();
@@ -180,6 +178,30 @@ test(
   },
 );
 
+test('member list fails at a node that is cut off, and names the command for its own view', async () => {
+  const cluster = await startWithFirstKey('memory');
+  const endpoint = cluster.node(3).client;
+  cluster.isolate(3);
+  await cluster.addNode({ learner: true });
+  for (const id of [1, 2, 4]) await cluster.node(id).crash();
+
+  const list = await runInProcess(['member', 'list', '--timeout', '1s', '-e', endpoint]);
+  expect(list).toMatchObject({ code: 69, out: '', err: expect.stringContaining(`oxide-kv status -e ${endpoint}`) });
+  expect(list.err).toContain('`status --json`');
+  expect((await runInProcess(['status', '--json', '-e', endpoint])).out).toMatch(
+    /"members":\[(\{"id":[123],[^}]*\},?){3}\]/,
+  );
+});
+
+test('member list leaves a full node that has missed a change', async () => {
+  const cluster = await startWithFirstKey('memory');
+  cluster.node(3).setDisk('full');
+  await cluster.addNode({ learner: true });
+
+  const list = await runInProcess(['member', 'list', '-e', cluster.node(3).client]);
+  expect(list).toMatchObject({ code: 0, out: expect.stringMatching(/^4 +learner/m), err: '' });
+});
+
 test('a leader with room lists NOSPACE while its followers are full, and can be backed up', async () => {
   const cluster = await startWithFirstKey('memory');
   const endpoint = cluster.node(1).client;
@@ -191,6 +213,7 @@ test('a leader with room lists NOSPACE while its followers are full, and can be 
   expect(await call('maintenance/alarm')).toContain('NOSPACE');
   expect(await call('maintenance/status')).toContain('NOSPACE');
   expect(await saveWithOwnCommand(endpoint)).toBe(1);
+  expect(await runInProcess(['member', 'list', '-e', endpoint])).toMatchObject({ code: 0, err: '' });
 
   for (const id of [2, 3]) cluster.node(id).setDisk('healthy');
   await expect.poll(() => call('maintenance/alarm')).not.toContain('NOSPACE');
