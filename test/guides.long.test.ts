@@ -7,8 +7,8 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Cluster } from '../src/index.ts';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { Cluster, connect as connectToStore } from '../src/index.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { parseCommandLine } from './cli/parse.ts';
 import {
@@ -79,8 +79,7 @@ describe('the documentation', () => {
     await client.delete('other');
     await cluster.compactHistory();
     const lines = startServerProgram(findCodeBlocks('config').join(''), folder, getAddress(1));
-    await until('the server is about to watch', () => lines.length === 2);
-    expect(lines[0]).toBe('{"config/color":"green","config/size":"1"}');
+    await expect.poll(() => lines).toEqual(['{"config/color":"green","config/size":"1"}']);
     await client.set('config/color', 'blue');
     await expect.poll(() => lines.at(-1)).toBe('{"config/color":"blue","config/size":"1"}');
 
@@ -89,14 +88,38 @@ describe('the documentation', () => {
     await client.set('config/color', 'red');
     await client.set('other', '');
     await cluster.compactHistory();
-    const firstStart = await client.scan('config-reader');
     await cluster.releaseWatches();
     await expect.poll(() => lines.at(-1)).toBe('{"config/color":"red"}');
-    expect(await client.scan('config-reader'), 'the server has begun anew').not.toEqual(firstStart);
 
     await client.delete('config/color');
     await expect.poll(() => lines.at(-1)).toBe('{}');
     await client.clear('');
+  });
+
+  test.each([
+    ['one cluster', 1, 'config/'],
+    ['shards', 2, '{config}/'],
+  ])('that server writes nothing, and loads once for a transaction, on %s', async (_, clusterCount, prefix) => {
+    const clusters = await Promise.all(
+      Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1, clientPorts: true })),
+    );
+    onTestFinished(async () => void (await Promise.all(clusters.map((each) => each.stop()))));
+    const endpoint = clusters.map((each) => each.node(1).client).join('+');
+    const client = await connectToStore(endpoint);
+    onTestFinished(() => client.close());
+    const lines = startServerProgram(findCodeBlocks('config').join('').replaceAll('config/', prefix), folder, endpoint);
+    await expect.poll(() => lines).toEqual(['{}']);
+
+    await client.transaction((tx) => {
+      for (let i = 0; i < 50; i++) tx.set(`${prefix}flag-${i}`, 'on');
+    });
+    await until('the server has loaded the flags', () => lines.length > 1);
+    await client.clear(prefix);
+    await expect.poll(() => lines.at(-1)).toBe('{}');
+    await client.set(`${prefix}last`, '');
+    await expect.poll(() => lines.at(-1)).toContain('last');
+    expect(lines).toHaveLength(4);
+    expect(await client.scan('')).toHaveLength(1);
   });
 
   test('the demo script prints the documented output', async () => {

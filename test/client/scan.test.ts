@@ -36,6 +36,15 @@ test('reads all later pages at the revision of the first page', async () => {
   ]);
 });
 
+test('tells its revision once a page was read, even an empty one', async () => {
+  const store = new TwoKeysPerPageStore();
+  const [emptyScan, iteratedScan] = [store.scan(1, 'z'), store.scan()];
+  expect(() => emptyScan.revision).toThrow('only once it was read');
+  expect(await emptyScan).toEqual([]);
+  await iteratedScan[Symbol.asyncIterator]().next();
+  expect([emptyScan.revision, iteratedScan.revision]).toEqual([9, 9]);
+});
+
 test.each([1, 2, 3, 5])('stops at a limit of %i', async (limit) => {
   const store = new TwoKeysPerPageStore();
   expect(await store.scan(limit)).toHaveLength(limit);

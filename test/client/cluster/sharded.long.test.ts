@@ -41,6 +41,18 @@ async function listKeys(clients: readonly StoreClient[]): Promise<readonly (read
 }
 
 describe('sharded()', () => {
+  test('gives a scan the revision from which to watch, but only within a tag', async () => {
+    const { store } = await openShards();
+    await store.set('{a}/1', 'scanned');
+    const [tagged, untagged] = [store.scan('{a}/'), store.scan('{a')];
+    expect(await tagged).toEqual(await untagged);
+    expect(() => untagged.revision).toThrow('only if its prefix contains a complete {tag}');
+
+    await store.set('{a}/2', 'watched');
+    const changes = store.watch('{a}/', { after: tagged.revision })[Symbol.asyncIterator]();
+    expect(await changes.next()).toMatchObject({ value: { value: Buffer.from('watched') } });
+  });
+
   test('puts each key on one shard, and reads, changes and deletes it there', async () => {
     const { store, clients } = await openShards();
     for (const key of KEYS) expect(await store.set(key, key)).toBeGreaterThan(1);
