@@ -145,12 +145,17 @@ function explainNoQuorum({ voters, quorums }: EventOf<'noQuorum'>): string {
     const count = group.filter((id) => voters.includes(id)).length;
     return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(group.length)} needed`;
   });
-  return counts.join(' and ');
+  return joinCounts(counts);
 }
 
 function explainCommit({ holders, quorums }: EventOf<'commit'>): string {
   const counts = quorums.map((group, i) => `${at(holders, i).length} of ${group.length}`);
-  return `stored by ${counts.join(' and ')}`;
+  return `stored by ${joinCounts(counts)}`;
+}
+
+/** There is one count, or else those of the two halves of a joint configuration (§6). */
+function joinCounts(counts: readonly string[]): string {
+  return counts.length === 1 ? at(counts, 0) : `${at(counts, 0)} in C-old and ${at(counts, 1)} in C-new`;
 }
 
 function explainRejectedAppend({ prev, ownTerm, lastIndex }: EventOf<'reject'>): string {
