@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { findConfigInUse } from '../cluster/cluster-view.ts';
-import type { ClusterView, NodeView } from '../cluster/view.ts';
+import type { ClusterView, NodeStatus, NodeView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
 import { hasStopped, isLearner } from '../net/protocol.ts';
 import { shortenForDisplay } from '../node/requests/keyspace-reader.ts';
@@ -22,6 +22,11 @@ export function findNode(view: ClusterView, id: number): NodeView | undefined {
  */
 export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
   return terms.findLast((start) => start.index <= index)?.term;
+}
+
+/** Whether the entry at a node's commitIndex or lastApplied is of its present term, even if a snapshot has replaced it. */
+export function isOfOwnTerm({ raft, local }: Required<NodeStatus>, position: 'commit' | 'applied'): boolean {
+  return (findTerm(local.terms, raft[position]) ?? local.baseTerm) === raft.term;
 }
 
 /**
@@ -57,19 +62,27 @@ export function isVoter({ memberRole }: Pick<NodeView, 'memberRole'>): boolean {
   return memberRole !== 'none' && !isLearner(memberRole);
 }
 
-/** Returns the request ids of the reads of `key` that wait at a running node for their confirmation. */
-export function listWaitingReads({ state, status }: NodeView, key: string): readonly number[] {
+type WaitingRead = Required<NodeStatus>['local']['waitingReads'][number];
+
+/** Returns the reads of `key` that wait at a running node. */
+export function listWaitingReads({ state, status }: NodeView, key: string): readonly WaitingRead[] {
   const displayedKey = shortenForDisplay(textToLatin1(key));
   const reads = state === 'running' ? (status?.local.waitingReads ?? []) : [];
-  return reads.filter((read) => read.key === displayedKey).map(({ id }) => id);
+  return reads.filter((read) => read.key === displayedKey);
 }
 
 /**
- * Says what an unconfirmed read at this node waits for. A follower asks its leader for a read index, and only then does
- * that leader need a majority (thesis §6.4).
+ * Says what a read at this node waits for. A follower asks its leader for a read index, and only then does that leader
+ * need a majority. Finally the node must apply that index, which is at least that of the leader's no-op (thesis §6.4).
  */
-export function describeReadWait(view: ClusterView, { id, status }: NodeView): string {
+export function describeReadWait(view: ClusterView, { id, status }: NodeView, { readIndex }: WaitingRead): string {
   const leader = status?.raft.leader ?? 0;
+  if (readIndex !== undefined) {
+    const leaderStatus = findNode(view, leader)?.status;
+    return leaderStatus?.raft.role === 'leader' && !isOfOwnTerm(leaderStatus, 'commit')
+      ? `waits for the first entry of term ${leaderStatus.raft.term}: n${leader} must commit its no-op`
+      : `waits for lastApplied: n${id} must apply its log up to the read index ${readIndex}`;
+  }
   if (leader === 0) return `waits for a leader: n${id} knows none`;
 
   const majorityText = `waits for a majority: n${leader} must confirm that it still leads`;

@@ -35,6 +35,9 @@ const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   'side of a joint configuration': 2,
   'entry of a configuration': 4,
   outcome: 9,
+  'outcome after a snapshot': 1,
+  'election of an outcome': 9,
+  'learner of an outcome': 1,
   'writes of an outcome': 9,
   members: 500,
   'node that is no member': 1,
@@ -118,6 +121,31 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
     await episode.type('heal');
     for (let i = 0; i < 3; i++) await episode.type('step');
     await episode.type('resume');
+  },
+  async 'the new member wins an election during its change'(episode, leader, followers) {
+    const newId = followers.length + 2;
+    const [oldId, ...others] = followers;
+    await episode.type('load off');
+    // The remaining voters must be no majority without the new member.
+    for (const id of others.slice(2)) await episode.type(`crash n${id}`);
+    await episode.type('pause');
+    await episode.type(`replace n${oldId}`);
+    await episode.awaitSituation('a new member', (now) => findLeader(now)?.members.length === newId);
+    await episode.type('run until joint consensus');
+    await episode.awaitSituation('C-old,new', () => episode.screen.summary.pause === 'paused');
+    for (let i = 0; i < 2; i++) await episode.type('step');
+    // Only the new member gets C-new, so it refuses its vote to all others.
+    await episode.type(`partition n${leader} n${newId} | n${followers.join(' n')}`);
+    for (const command of ['step', `crash n${leader}`, 'heal', 'resume']) await episode.type(command);
+    await episode.awaitSituation('the end of the change', ({ nodes }) => nodes.every(({ id }) => id !== oldId));
+  },
+  async 'a snapshot replaces the whole log of an idle leader'(episode, leader, followers) {
+    await episode.type('load off');
+    await episode.type(`crash n${at(followers, 0)}`);
+    await episode.type('set apple missed');
+    await episode.awaitSituation('a write', hasMissedWrite);
+    await episode.type(`snapshot n${leader}`);
+    await episode.type(`restart n${at(followers, 0)}`);
   },
   async 'all nodes crash'(episode, leader, followers) {
     await episode.press([leader, ...followers].flatMap((id) => [`${id}`, 'c']));

@@ -60,6 +60,7 @@ test.each<[steps: (string | number)[], expected: string, source: string]>([
   [['disk n2 slow', 'disk n3 slow'], 'n2 and n3 got slow disks. n1 still leads.', 'n1'],
   [['slow n2>n3 5ms', 'slow n2>n1 5ms'], 'n2 got slow links to n1 and n3. n1 still leads.', 'n1'],
   [['add learner'], 'n4 joined as a learner. n1 still leads.', 'n4'],
+  [['snapshot n1', 200, 'crash n2'], 'n2 crashed. n1 still leads.', 'n1'],
   [['remove n3'], 'n3 was removed. n1 still leads.', 'n1'],
   [['remove n1'], 'Leader n1 was removed. L took over in T s.', 'L'],
   [['transfer n3'], 'n1 stopped leading. n3 took over in T s.', 'n3'],
@@ -116,6 +117,22 @@ test('an election is not timed from a fault that the leader has outlasted', asyn
   const { play } = await start();
   const outcome = await play('slow n1>n2 5ms', 2000, 'crash n1');
   expect(outcome?.text).toMatch(/crashed\. n\d took over in 0\.\d s/);
+});
+
+test('a change of members that follows an election at once does not take its place', async () => {
+  const { play } = await start({ nodes: 5, timeoutOrder: [1, 2] });
+  expect((await play('crash n1'))?.text).toMatch(/^Leader n1 crashed\. n2 took over/);
+  expect((await play('remove n5'))?.text).toMatch(/^Leader n1 crashed; n5 was removed\. n2 took over/);
+  expect((await play(5000, 'remove n1'))?.text).toMatch(/^n1 was removed\. n2 still leads/);
+});
+
+test('wiped nodes that wait for a removed member are said to', async () => {
+  const { play } = await start({ nodes: 4 });
+  await play('remove n4');
+  await play(...forAll('wipe'));
+  expect((await play(...forAll('restart')))?.text).toBe(
+    'All 3 nodes restarted. There is no leader. Wiped nodes wait for n4, which was removed. Only a new demo helps.',
+  );
 });
 
 test('many changes at once do not push the result out of two rows of a small terminal', async () => {

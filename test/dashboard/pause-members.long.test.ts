@@ -108,6 +108,64 @@ test('the messages of a typed read are drawn and need no step, and those of othe
   expect(listReadRows()).toContain('n1>n2 ReadIndex reply');
 });
 
+/** Gives a command, and returns its response and the reasons for which it has waited so far. */
+function watchCommand(demo: PausedDemo, command: string) {
+  const reasons: string[] = [];
+  return { reasons, outcome: demo.runner.run(command, (reason) => void (reason && reasons.push(reason))) };
+}
+
+test('a read at a new leader says that it waits for the no-op', async () => {
+  const demo = await startDemo();
+  for (const command of ['crash n1', 'run until leader']) await demo.run(command);
+  const { leader, term } = demo.cluster.view();
+  const { reasons, outcome } = watchCommand(demo, 'get a');
+  await expect
+    .poll(() => reasons)
+    .toContain(`waits for the first entry of term ${term}: n${leader} must commit its no-op`);
+
+  for (const command of ['step', 'step']) await demo.run(command);
+  expect(await outcome).toMatchObject({ response: '1 (confirmed by ReadIndex)' });
+});
+
+test('a read at a follower that lacks a committed entry says that it waits for that entry', async () => {
+  const demo = await startDemo();
+  await demo.run('cut n1>n3');
+  const write = demo.run('set a 2');
+  await demo.awaitNext(/a=2/);
+  await demo.run('run until write committed');
+  const index = (await write).replace('at index ', '');
+  await demo.run('heal');
+
+  const { reasons, outcome } = watchCommand(demo, 'get a via n3');
+  await expect
+    .poll(() => reasons)
+    .toContain(`waits for lastApplied: n3 must apply its log up to the read index ${index}`);
+  await demo.run('resume');
+  expect(await outcome).toMatchObject({ response: '2 (confirmed by ReadIndex)' });
+});
+
+test('a second change says that it waits for the first, also before joint consensus', async () => {
+  const demo = await startDemo();
+  const first = watchCommand(demo, 'add');
+  await demo.awaitNext(/add n4/);
+  const second = watchCommand(demo, 'add');
+  expect([first.reasons, second.reasons]).toEqual([[], ['waits for the change of members that is under way']]);
+
+  await demo.run('resume');
+  expect(await second.outcome).toMatchObject({ response: 'n5 is now a voter' });
+  const third = watchCommand(demo, 'remove n5');
+  await third.outcome;
+  expect(third.reasons).toEqual([]);
+});
+
+test('a snapshot and a transfer have rows', async () => {
+  const demo = await startDemo();
+  for (const command of ['resume', 'snapshot n2', 'transfer n3']) await demo.run(command);
+  await expect
+    .poll(() => demo.listRows().join('\n'))
+    .toMatch(/^snapshot n2\n[^]*^snapshot n2 → the snapshot covers [^]*^n1 transfers leadership to n3$/m);
+});
+
 test('a read under a lease has no messages', async () => {
   const demo = await startDemo(true);
   expect(await demo.run('get a')).toBe("1 (confirmed by the leader's lease)");

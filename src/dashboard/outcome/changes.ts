@@ -1,6 +1,7 @@
 /** Finds what has happened to each node between two observations of a cluster, and words it for the outcome line. */
 
 import type { ClusterView, LinkView } from '../../cluster/view.ts';
+import { isLinkCut } from '../majorities.ts';
 import { isVoter } from '../queries.ts';
 import type { NodeFault, NodeSummary } from '../state/dashboard-state.ts';
 
@@ -39,9 +40,11 @@ const VERBS = {
   removed: ['was removed', 'were removed'],
   becameVoter: ['became a voter', 'became voters'],
   becameLearner: ['joined as a learner', 'joined as learners'],
+  lostVote: ['is a learner again', 'are learners again'],
 } as const;
 
 type ChangeKind = keyof typeof VERBS;
+const MEMBER_CHANGES: ReadonlySet<ChangeKind> = new Set(['removed', 'becameVoter', 'becameLearner', 'lostVote']);
 type FaultChanges = Readonly<Record<'begins' | 'ends', ChangeKind>>;
 
 /**
@@ -127,18 +130,31 @@ function findNodeChange(before: Situation, after: Situation, id: number): Change
   const old = before.nodes.find((each) => each.id === id);
   const node = findMember(after, id);
   const faultChange = old && node && findFaultChange(old, node);
-  if (faultChange !== undefined) return faultChange;
+  // A new configuration can give one side of a partition its majority, or take it away, while no link changes.
+  const isOfPartition = faultChange === 'cutOff' || faultChange === 'reconnected';
+  const isOnlyByConfig =
+    isOfPartition &&
+    node?.faults.includes('isolated') === old?.faults.includes('isolated') &&
+    hasSameCuts(before, after, id);
+  if (faultChange !== undefined && !isOnlyByConfig) return faultChange;
 
   // In term 0 no configuration is known, and every node counts as a voter.
   const hasMembers = before.term > 0 && after.term > 0;
-  const membership = classifyMembership(node);
-  return hasMembers && membership !== classifyMembership(old) ? membership : undefined;
+  const [oldMembership, membership] = [classifyMembership(old), classifyMembership(node)];
+  if (!hasMembers || membership === oldMembership) return undefined;
+  // The next leader has overwritten C-old,new.
+  return oldMembership === 'becameVoter' && membership === 'becameLearner' ? 'lostVote' : membership;
+}
+
+function hasSameCuts(before: Situation, after: Situation, id: number): boolean {
+  const peers = after.nodes.filter((peer) => findMember(before, peer.id) !== undefined);
+  return peers.every((peer) => isLinkCut(before.links, id, peer.id) === isLinkCut(after.links, id, peer.id));
 }
 
 /** Returns the change by which a node gets its present role in the configuration. */
 function classifyMembership(node: NodeSummary | undefined): ChangeKind {
   if (node === undefined || node.memberRole === 'none') return 'removed';
-  return isVoter(node) && node.memberRole !== 'joining' ? 'becameVoter' : 'becameLearner';
+  return isVoter(node) ? 'becameVoter' : 'becameLearner';
 }
 
 function findFaultChange(old: NodeSummary, node: NodeSummary): ChangeKind | undefined {
@@ -196,6 +212,10 @@ export function listRepairedIds(changesById: ChangesById, nodes: readonly NodeSu
     .filter(({ id, memberRole }) => affectedIds.has(id) && memberRole !== 'none')
     .filter(({ faults }) => faults.every((fault) => CHANGES_BY_FAULT[fault] === 'consequence'))
     .map(({ id }) => id);
+}
+
+export function isChangeOfMembers(changesById: ChangesById): boolean {
+  return changesById.size > 0 && [...changesById.values()].flat().every(({ kind }) => MEMBER_CHANGES.has(kind));
 }
 
 export function hasSeveralChanges(changesById: ChangesById): boolean {
