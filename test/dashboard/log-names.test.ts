@@ -22,6 +22,24 @@ test('a cell names a write of the user, and the oldest names go first', async ()
   expect(readLogs(await draw(SMALL_TERMINAL))[0]).toMatch(/⋯[1 ]+ color=green +1 del x ▌/);
 });
 
+test('every repeat keeps its mark, also where its name does not fit', async () => {
+  const { type, session } = await openSession(3);
+  await type(':snapshot n1\r');
+  for (let i = 0; i < 4; i++) await type(':cas x 1 2\r', 200);
+  const state = session.getState();
+  const nodes = state.nodes.map((node) => {
+    const names = [...(node.entryNames ?? [])].map(([index, name], i) => [index, i === 0 ? name : `↻${name}`] as const);
+    return { ...node, entryNames: new Map(names) };
+  });
+
+  for (const size of [...SIZES, { width: 120, height: 30 }]) {
+    const frame = drawScreen({ ...state, nodes }, size);
+    expectWellFormed(frame, size);
+    expect(readLogs(frame)[0]?.match(/↻/g), frame).toHaveLength(3);
+    expect(frame).toMatch(/↻ repeat +░ snapshot .*commit not known/);
+  }
+});
+
 test('a name is shortened and sanitized', LONG, async () => {
   const { cluster, type, draw } = await openSession(3);
   for (const key of ['色'.repeat(40), '🙂', '\u001b[2J\n']) void cluster.client().set(key, 'v'.repeat(100));

@@ -30,6 +30,15 @@ describe('parseCommand()', () => {
     });
   });
 
+  test('puts any write into a session, and nothing else', () => {
+    for (const write of ['put x a b', 'del x', 'cas x 1 2 via n2']) {
+      expect(parseAction(`session ${write}`)).toEqual({ ...parseAction(write), hasSession: true });
+    }
+    for (const text of ['', 'get x', 'set x', 'crash n1', 'session set x 1']) {
+      expect(parseCommand(`session ${text}`)).toEqual({ kind: 'error', message: 'Type it like this: session set x 1' });
+    }
+  });
+
   test('sends a request to the named node, and keeps a value as it was typed', () => {
     expect(parseAction('set color dark  red via n2')).toEqual({
       kind: 'request',
