@@ -62,7 +62,7 @@ function estimateMinutes(text: string): number {
   if (levels.length > 0) return levels.length * LEVEL_MINUTES;
 
   if (text.includes('takes the tour')) return TOUR_MINUTES;
-  if (/^Experiment 1[2-4]:/.test(text)) return STORE_EXPERIMENT_MINUTES;
+  if (/^Experiment 1[2-5]:/.test(text)) return STORE_EXPERIMENT_MINUTES;
   if (!text.startsWith('The worksheet')) return 0;
   const experimentCount = Number(/experiments 1 to (\d)/.exec(text)?.[1] ?? EXPERIMENT_COUNT);
   return (WORKSHEET_MINUTES * experimentCount) / EXPERIMENT_COUNT;

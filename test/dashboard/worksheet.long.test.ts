@@ -45,6 +45,11 @@ const COUNTING_EDIT = {
   oldLine: '  canCommitByCounting: (entryTerm: Term, currentTerm: Term): boolean => entryTerm === currentTerm,',
   newLine: '  canCommitByCounting: (_entryTerm: Term, _currentTerm: Term): boolean => true,',
 };
+const NO_SESSIONS_EDIT = {
+  path: 'src/kv/state-machine.ts',
+  oldLine: '    if (session === undefined) return this.#executeAndCommit(index, operation, budget);',
+  newLine: '    if (session === undefined || index > 0) return this.#executeAndCommit(index, operation, budget);',
+};
 /** These switch off the rules of experiments 12 to 14: InstallSnapshot, the majority of C-old, and that of a read. */
 const STORE_EDITS = [
   {
@@ -205,8 +210,24 @@ test(
     const actions = [...restart, { kind: 'keys', text: '.', until: 'nothing happened' } as const];
     await playUntil(12, 2, { actions, quotes: ['n3 ○ … · ·'] });
     await playUntil(13, 4, { quotes: ['n4 replaces n2'] });
-    // Step 2 is left out, because this leader would not even send the heartbeats that its answer quotes.
-    await playUntil(14, 3, { quotes: ['get x via n1 → 2'] }, 1);
+    // Steps 2 and 3 are left out, because this leader would not even send the heartbeats that their answers quote.
+    await playUntil(14, 4, { quotes: ['get x via n1 → 2'] }, 1);
+  },
+);
+
+test(
+  'without sessions, the retry of experiment 15 is told that its write has failed',
+  { ...EXTRA_OPTIONS, ...requirePrograms('git') },
+  async () => {
+    const folder = temporaryDirectory();
+    createEditedClone(folder, NO_SESSIONS_EDIT);
+    const pty = await openTerminal(REQUIRED_SIZE, folder);
+    const student = { pty, program: 'node bin/oxide-kv.mjs', leaderPosition: 0, pauseMs: 0 };
+    const { steps } = at(EXPERIMENTS, 14);
+    for (const step of steps.slice(0, 3)) await playStep(student, step);
+    await playStep(student, { ...at(steps, 3), quotes: ['session cas x 1 2 → unchanged'] });
+    expect(pty.screen()).not.toMatch(/↻|skips entry/);
+    await pressKeys(student, 'q');
   },
 );
 
@@ -344,7 +365,7 @@ async function typeCommand({ pty }: Student, command: string): Promise<void> {
   // In a pause, a write or a change of members goes no further than the leader's log, and its AppendEntries wait.
   const hasEnded = (screen: string): boolean =>
     !screen.includes('Esc cancel') &&
-    (isPaused(screen) && /^(?:set|replace) /.test(command)
+    (isPaused(screen) && /^(?:set|session|replace) /.test(command)
       ? showsQuotes(screen, ['next … entries='])
       : !screen.includes(`${command} …`));
   await pollScreen(pty, `the effect of ${command}`, (screen) => hasEnded(screen) && hasSettled(screen));
