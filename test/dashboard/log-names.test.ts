@@ -33,7 +33,7 @@ test('every repeat keeps its mark, also where its name does not fit', async () =
   });
 
   for (const size of [...SIZES, { width: 120, height: 30 }]) {
-    const frame = drawScreen({ ...state, nodes }, size);
+    const frame = drawScreen({ ...state, nodes, summary: { ...state.summary, pause: 'paused' } }, size);
     expectWellFormed(frame, size);
     expect(readLogs(frame)[0]?.match(/↻/g), frame).toHaveLength(3);
     expect(frame).toMatch(/↻ repeat +░ snapshot .*commit not known/);
