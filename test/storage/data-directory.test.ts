@@ -187,6 +187,23 @@ describe('DataDirectory', () => {
     expect(open(fs).dataDirectoryId).toBe('first');
   });
 
+  test.each(['aquota.user', 'aquota.group', '@Recycle', '@Recently-Snapshot', '._.Trashes', '._.DS_Store'])(
+    'open() accepts a volume with the entry %s',
+    (name) => {
+      const fs = new CrashFileSystem();
+      fs.makeDirectory(PATH);
+      fs.overwriteFile(`${PATH}/${name}`, new Uint8Array(0));
+      expect(open(fs).dataDirectoryId).toBe('first');
+    },
+  );
+
+  test('open() suggests a subfolder of a directory with other files', () => {
+    const fs = new CrashFileSystem();
+    fs.makeDirectory(PATH);
+    fs.overwriteFile(`${PATH}/notes.txt`, new Uint8Array(0));
+    expect(() => open(fs)).toThrow(`a subfolder such as "${PATH}/oxide-kv-data"`);
+  });
+
   test('open() detects a single flipped bit in node.json, and changes nothing', () => {
     const fs = new CrashFileSystem();
     open(fs);

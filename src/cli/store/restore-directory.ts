@@ -20,7 +20,11 @@ export function checkRestoreDirectory(directory: string): void {
 
   const stats = statSync(directory);
   if (!stats.isDirectory() || isOccupied(directory)) {
-    throw new CommandError('bad_request', `Cannot restore to "${directory}": it exists, and is not an empty directory`);
+    const remedy = stats.isDirectory() ? '; choose an empty one, or a new subfolder' : '';
+    throw new CommandError(
+      'bad_request',
+      `Cannot restore to "${directory}": it exists, and is not an empty directory${remedy}`,
+    );
   }
   rejectIfPlanted(directory, stats);
 }

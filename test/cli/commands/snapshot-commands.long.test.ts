@@ -85,7 +85,7 @@ describe('oxide-kv snapshot', () => {
     writeFileSync(join(existingDirectory, 'mine'), '');
     expect(await runCommand(['snapshot', 'restore', backupFile, '--data', existingDirectory])).toMatchObject({
       code: 1,
-      err: `oxide-kv: Cannot restore to "${existingDirectory}": it exists, and is not an empty directory\n`,
+      err: `oxide-kv: Cannot restore to "${existingDirectory}": it exists, and is not an empty directory; choose an empty one, or a new subfolder\n`,
     });
     const existingFileResult = await runCommand([
       'snapshot',
