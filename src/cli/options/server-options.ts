@@ -13,7 +13,6 @@ const HISTORY_REVISIONS_MAX = 1_000_000_000;
 const CLUSTER_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const ENGINES = ['memory', 'lsm'] as const;
-export const DEFAULT_CLIENT_PORT = 9001;
 /** A demo has ports of its own, so that the programs of a stopped store do not write to it. */
 export const DEMO_CLIENT_PORT = 9101;
 

@@ -476,7 +476,7 @@ describe('member', () => {
 
   test('add, promote and remove each send one change with a read index, and report the result', async () => {
     expect((await runCommand(['member', 'add', '4', '127.0.0.1:8004'])).out).toBe(
-      'Node 4 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m` has succeeded at node 4\n',
+      'Node 4 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m -e ITS_CLIENT_ADDRESS` has succeeded at node 4\n',
     );
     await runCommand(['member', 'add', 'n5', '[::1]:8005', '--learner']);
     await runCommand(['member', 'promote', '5']);

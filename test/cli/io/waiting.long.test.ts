@@ -96,7 +96,7 @@ test.concurrent('a membership change waits for the one in progress, and reports 
     ]);
     expect(addResult).toMatchObject({
       code: 0,
-      out: 'Node 3 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m` has succeeded at node 3\n',
+      out: 'Node 3 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m -e ITS_CLIENT_ADDRESS` has succeeded at node 3\n',
       err: 'Waiting: The membership change at index 7 is not complete yet\n',
     });
     expect(promoteResult).toMatchObject({
@@ -106,15 +106,15 @@ test.concurrent('a membership change waits for the one in progress, and reports 
   }));
 
 test.concurrent('adding an existing member prints what to do if the node has changed its address or lost its data', () =>
-  withServer(async ({ service, run }) => {
+  withServer(async ({ service, port, run }) => {
     service.status = STATUS;
     service.intercept = ({ kind }) =>
       kind === 'changeMembers' ? createErrorReply('already_member', 'Node 3 is a member already') : undefined;
-    const remedy = 'If it has moved or lost its data, run `oxide-kv member remove 3`, and add it again';
-    expect((await run('member', 'add', '3', '127.0.0.1:7003')).err).toBe(
+    const remedy = `If it has moved or lost its data, run \`oxide-kv member remove 3 -e 127.0.0.1:${port}\`, and add it again`;
+    expect((await run('member', 'add', '3', '127.0.0.1:7003', '-e', `127.0.0.1:${port}`)).err).toBe(
       `oxide-kv: Node 3 is a member already, at 127.0.0.1:8003. ${remedy}\n`,
     );
-    expect((await run('member', 'add', '3', '127.0.0.1:8003')).err).toBe(
+    expect((await run('member', 'add', '3', '127.0.0.1:8003', '-e', `127.0.0.1:${port}`)).err).toBe(
       `oxide-kv: Node 3 is a member already. ${remedy}\n`,
     );
   }));
