@@ -18,6 +18,17 @@ test('on Windows, a path gets double quotes if it needs any', () => {
   expect(quoteForShell('C:\\my data', 'win32')).toBe('"C:\\my data"');
 });
 
+test.each([
+  ['D:\\$restored\\kv', "'D:\\$restored\\kv'"],
+  ["D:\\Anna's $(1)", "'D:\\Anna''s $(1)'"],
+  ['D:\\Anna’s $é', "'D:\\Anna’’s $é'"],
+  ['D:\\a`b', "'D:\\a`b'"],
+  ['D:\\“a”', "'D:\\“a”'"],
+  ['\\\\host\\c$\\kv', '"\\\\host\\c$\\kv"'],
+])('on Windows, PowerShell expands nothing in %s', (path, word) => {
+  expect(quoteForShell(path, 'win32')).toBe(word);
+});
+
 test('a path does not look like an option', () => {
   expect(quotePathForShell('-raft.ts')).toBe('./-raft.ts');
 });
