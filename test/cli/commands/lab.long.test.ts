@@ -82,8 +82,13 @@ test('without a name, the lab takes the only raft.* in a language that it knows'
 
   writeFileSync('raft.go', '');
   expect(await runInProcess(['lab'])).toMatchObject({ code: 64, err: expect.stringContaining('raft.go, raft.py') });
-  writeFileSync('raft.ts', '');
-  expect((await runInProcess(['lab', 'conventions'])).out).toContain('onSnapshot');
+
+  // A suggested command must name even the default file.
+  expect((await runInProcess(['lab', 'init', 'raft.ts'])).out).toContain('run: oxide-kv lab raft.ts\n');
+  for (const action of [[], ['--json'], ['run'], ['conventions']]) {
+    const { code, out, err } = await runInProcess(['lab', ...action]);
+    expect([code, out + err]).toEqual([64, expect.stringContaining('raft.go, raft.py, raft.ts')]);
+  }
 });
 
 test('--json runs the checks once with the given seed, and does not watch the file even in a terminal', async () => {
