@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '@commander-js/extra-typings';
+import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { formatTable, formatCount } from '../../lib/units.ts';
@@ -74,6 +75,8 @@ async function runCheck(path: string, flags: CheckFlags, context: Context): Prom
   const result = checkHistory(history, {
     stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
     shouldStop: () => performance.now() > deadlineMs,
+    // The quota is half of the heap, so the cache gets half of what the history has left.
+    cacheBytesMax: computeHeapQuota(1) - process.memoryUsage().heapUsed / 2,
     onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
   });
   progress.clear();

@@ -14,10 +14,12 @@ import { checkOperations } from './search.ts';
 interface CheckOptions {
   /** Use `unknown` if the history is a suffix of a longer one. The default is `empty`. */
   readonly initialState?: InitialState;
-  /** The maximum total number of search steps. The result for a given history and limit is deterministic. */
+  /** The maximum total number of search steps. The result for a given history and limits is deterministic. */
   readonly stepsMax?: number;
   /** Polled periodically. Returning true ends the check with `undecided`, or cuts the explanation of a violation short. */
   readonly shouldStop?: () => boolean;
+  /** The memory that a search may take for its cache. With less, it may need more steps. */
+  readonly cacheBytesMax?: number;
   /** Called after each group of keys with the number of operations checked so far. */
   readonly onProgress?: (checkedCount: number) => void;
 }
@@ -43,6 +45,7 @@ const FIRST_ROUND_SEARCH_STEPS = 20_000;
 export function checkHistory(history: readonly Operation[], options: CheckOptions = {}): CheckResult {
   const { initialState = 'empty', stepsMax = SEARCH_STEPS_MAX } = options;
   const shouldStop = options.shouldStop ?? (() => false);
+  const sharedLimits = { shouldStop, cacheBytesMax: options.cacheBytesMax };
   let undecidedGroups = groupByKeys(history);
   let steps = 0;
   let checkedCount = 0;
@@ -52,7 +55,7 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
     const hardGroups: KeyGroup[] = [];
     for (const group of undecidedGroups) {
       const limit = Math.min(stepsPerGroup, stepsMax - steps);
-      const limits = { stepsMax: limit, shouldStop };
+      const limits = { ...sharedLimits, stepsMax: limit };
       const result = limit > 0 && !shouldStop() ? checkOperations(group.operations, limits, initialState) : undefined;
       steps += result?.steps ?? 0;
 
@@ -66,7 +69,7 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
             searchStepCount: result.steps,
             history,
             initialState,
-            shouldStop,
+            limits: sharedLimits,
           }),
         };
       }

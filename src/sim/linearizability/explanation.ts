@@ -7,7 +7,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { type InitialState, compileHistory, type CompiledHistory } from './compile.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
-import { findDeadEnd } from './search.ts';
+import { type SharedLimits, findDeadEnd } from './search.ts';
 import { shrink, type CandidateOperation, type ShrunkHistory } from './shrink.ts';
 
 /** Why a history is not linearizable. */
@@ -35,16 +35,17 @@ interface Violation {
   readonly searchStepCount: number;
   /** The whole history, including failed operations. It is searched for the operation that wrote a given value. */
   readonly history: readonly Operation[];
-  /** Polled periodically. Returning true ends the explanation with what is known. */
-  readonly shouldStop: () => boolean;
+  /** If `shouldStop` returns true, the explanation ends with what is known. */
+  readonly limits: SharedLimits;
 }
 
 /** Nobody can follow an order of more operations, and describing it takes quadratic time. */
 const EXPLAINED_OPERATIONS_MAX = 1000;
 
 export function explainViolation(violation: Violation): Explanation {
-  const { operations, initialState, searchStepCount, history, shouldStop } = violation;
-  const shrunkHistory = shrink(operations, searchStepCount, initialState, shouldStop);
+  const { operations, initialState, searchStepCount, history, limits } = violation;
+  const { shouldStop } = limits;
+  const shrunkHistory = shrink(operations, searchStepCount, initialState, limits);
   const { candidates } = shrunkHistory;
   // A read of a value that no operation wrote is a violation only if the keys were initially absent.
   const simpleExplanation =
@@ -53,7 +54,7 @@ export function explainViolation(violation: Violation): Explanation {
 
   const isShort = candidates.length <= EXPLAINED_OPERATIONS_MAX;
   const lines = isShort ? candidates.map(createLine) : [];
-  const deadEndText = isShort && !shouldStop() ? describeDeadEnd(shrunkHistory, shouldStop) : undefined;
+  const deadEndText = isShort && !shouldStop() ? describeDeadEnd(shrunkHistory, limits) : undefined;
   if (deadEndText !== undefined) return { lines, reason: deadEndText };
 
   const subject = `${isShort ? 'these ' : ''}${formatCount(candidates.length, 'operation')}`;
@@ -185,10 +186,10 @@ function indexWriters(
 const DEAD_END_SEARCH_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. Returns undefined if that takes too long. */
-function describeDeadEnd({ candidates, initialState }: ShrunkHistory, shouldStop: () => boolean): string | undefined {
+function describeDeadEnd({ candidates, initialState }: ShrunkHistory, limits: SharedLimits): string | undefined {
   const operations = candidates.map(({ weakened }) => weakened);
   const compiled = compileHistory(operations, initialState);
-  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_SEARCH_STEPS_MAX, shouldStop });
+  const deadEnd = findDeadEnd(compiled, { ...limits, stepsMax: DEAD_END_SEARCH_STEPS_MAX });
   if (deadEnd === undefined) return undefined;
 
   const formatLineNumber = (index: number): string => {

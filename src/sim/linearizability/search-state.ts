@@ -117,6 +117,8 @@ export class RemainingOperations {
  */
 const CACHE_WORDS_MAX = 40_000_000;
 const ENTRY_OVERHEAD_WORDS = 24;
+/** The memory that a counted word takes at most. Short entries take the most, because each is an array of its own. */
+const BYTES_PER_WORD_MAX = 16;
 
 /**
  * A cache of the states from which no valid order can be completed. They are looked up by hash, and then compared in
@@ -126,11 +128,13 @@ export class FailedStateCache {
   readonly #currentValueIds: Int32Array;
   readonly #linearizedFlags: Uint8Array;
   readonly #entries = new Map<number, Int32Array[]>();
+  readonly #wordsMax: number;
   #wordCount = 0;
   #valuesHash = 0;
 
   /** @param currentValueIds the id of each key's current value. The search owns and updates this array. */
-  constructor(currentValueIds: Int32Array, operationCount: number) {
+  constructor(currentValueIds: Int32Array, operationCount: number, bytesMax = Infinity) {
+    this.#wordsMax = Math.min(CACHE_WORDS_MAX, bytesMax / BYTES_PER_WORD_MAX);
     this.#currentValueIds = currentValueIds;
     this.#linearizedFlags = new Uint8Array(operationCount);
   }
@@ -159,7 +163,7 @@ export class FailedStateCache {
    * linearized.
    */
   add(earliestEnd: number, eligibleIndexes: readonly number[], linearizedUncertainIndexes: readonly number[]): void {
-    if (this.#wordCount > CACHE_WORDS_MAX) return;
+    if (this.#wordCount > this.#wordsMax) return;
     const entry = Int32Array.from([
       earliestEnd,
       eligibleIndexes.length,

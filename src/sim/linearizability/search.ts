@@ -36,6 +36,13 @@ interface SearchLimits {
   readonly stepsMax: number;
   /** Polled periodically. Returning true ends the search. */
   readonly shouldStop?: (() => boolean) | undefined;
+  /** The memory that the cache of failed states may take. By default, only the cache's own limit applies. */
+  readonly cacheBytesMax?: number | undefined;
+}
+
+/** The limits that all searches of one check share, including those that explain a violation. */
+export interface SharedLimits extends Pick<SearchLimits, 'cacheBytesMax'> {
+  readonly shouldStop: () => boolean;
 }
 
 /** An order that cannot be continued. */
@@ -120,7 +127,7 @@ class Search {
     this.#valueUsage = new ValueUsage(operations, values.length, keys.length);
     this.#remainingOperations = new RemainingOperations(operations, positionCount);
     this.#currentValueIds = Int32Array.from(initialValueIds);
-    this.#failedStates = new FailedStateCache(this.#currentValueIds, operations.length);
+    this.#failedStates = new FailedStateCache(this.#currentValueIds, operations.length, limits.cacheBytesMax);
   }
 
   run(): SearchResult {

@@ -10,7 +10,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './compile.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 import { checkRegister } from './register.ts';
-import { checkOperations } from './search.ts';
+import { type SharedLimits, checkOperations } from './search.ts';
 
 /**
  * An operation that may be needed to show the violation. `weakened` is its weakest known version that still shows the
@@ -44,16 +44,16 @@ export interface ShrunkHistory {
  * Shrinks a set of operations that is not linearizable.
  *
  * @param steps the number of steps of the check that found the violation
- * @param shouldStop is polled periodically. Returning true ends the shrinking with what it has achieved so far.
+ * @param limits if `shouldStop` returns true, the shrinking ends with what it has achieved so far.
  */
 export function shrink(
   operations: readonly Operation[],
   steps: number,
   initialState: InitialState,
-  shouldStop: () => boolean,
+  limits: SharedLimits,
 ): ShrunkHistory {
   const candidates = operations.map((original) => ({ original, weakened: original }));
-  const shrinker = new Shrinker(candidates, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps), shouldStop);
+  const shrinker = new Shrinker(candidates, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps), limits);
   shrinker.run();
   const sortedCandidates = shrinker.candidates.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
   return { candidates: sortedCandidates, initialState: shrinker.initialState };
@@ -63,24 +63,24 @@ class Shrinker {
   candidates: readonly CandidateOperation[];
   initialState: InitialState;
   readonly #stepsMax: number;
-  readonly #shouldStop: () => boolean;
+  readonly #limits: SharedLimits;
   #workDone = 0;
 
   constructor(
     candidates: readonly CandidateOperation[],
     initialState: InitialState,
     stepsMax: number,
-    shouldStop: () => boolean,
+    limits: SharedLimits,
   ) {
     this.candidates = candidates;
     this.initialState = initialState;
     this.#stepsMax = stepsMax;
-    this.#shouldStop = shouldStop;
+    this.#limits = limits;
   }
 
   /** Every loop tests this, because preparing a check costs about as much as running it. */
   get #isExhausted(): boolean {
-    return this.#workDone > WORK_MAX || this.#shouldStop();
+    return this.#workDone > WORK_MAX || this.#limits.shouldStop();
   }
 
   run(): void {
@@ -195,11 +195,7 @@ class Shrinker {
   #isViolation(candidates: readonly CandidateOperation[], initialState: InitialState = this.initialState): boolean {
     if (this.#isExhausted) return false;
     const operations = candidates.map(({ weakened }) => weakened);
-    const result = checkOperations(
-      operations,
-      { stepsMax: this.#stepsMax, shouldStop: this.#shouldStop },
-      initialState,
-    );
+    const result = checkOperations(operations, { ...this.#limits, stepsMax: this.#stepsMax }, initialState);
     this.#workDone += candidates.length + result.steps;
     return result.kind === 'violation';
   }

@@ -11,7 +11,9 @@ import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { parseHistoryScript } from '../../sim/linearizability/history-script.ts';
 import { sharedDirectory } from '../../support/directories.ts';
 import { formatHistory } from '../../support/history.ts';
+import { LONG } from '../../support/tags.ts';
 import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
+import { CliProcess } from '../processes.ts';
 
 const folder = sharedDirectory();
 const file = join(folder, 'history.jsonl');
@@ -117,6 +119,22 @@ describe('oxide-kv check', () => {
     const json = await runCheck(HARD_HISTORY, ['--budget-ms', '20', '--json']);
     expect(json.code).toBe(3);
     expect(JSON.parse(json.out)).toMatchObject({ result: 'undecided', operations: 39, keys: ['k'] });
+  });
+
+  test('reports `undecided` for a history whose failed states do not fit into the heap', LONG, async () => {
+    // Each write has a read, so that the search must try every set of writes before it reaches the wrong read.
+    const pairs = Array.from(
+      { length: 40 },
+      (_, i) => `${i} set k v${i % 20} 0-100 \n ${40 + i} get k v${i % 20} 0-100`,
+    );
+    writeFileSync(
+      file,
+      formatHistory(parseHistoryScript([...pairs, '0 get k v0 200-201', '0 get k v1 202-203'].join('\n'))),
+    );
+
+    const env = { NODE_OPTIONS: '--max-old-space-size=24' };
+    const result = await new CliProcess(['check', file], { env }).finished;
+    expect(result).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided after/) });
   });
 
   test('the time budget includes the wait for the input', async () => {
