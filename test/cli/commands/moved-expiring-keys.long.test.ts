@@ -199,8 +199,26 @@ describe.each([
     const ttls = parseTtls((await runCommand(store, argv)).out);
 
     for (const key of SET_AGAIN_KEYS) expect(ttls.get(key), key).toBeGreaterThan(23 * HOUR_MS);
-    for (const key of MADE_PERMANENT_KEYS) expect(ttls.get(key), key).toBeUndefined();
-    for (const key of DELETED_KEYS) expect(ttls.get(key), key).toBe(1);
+    for (const key of [...MADE_PERMANENT_KEYS, ...DELETED_KEYS]) expect(ttls.get(key), key).toBe(1);
+  });
+
+  test.each(['a cluster', 'shards'] as const)('revives no value that has expired meanwhile, in %s', async (kind) => {
+    const store = await startStore(kind);
+    const { client } = store;
+    await Promise.all(['sold', 'held again', 'same value', 'kept'].map((key) => client.set(key, 'old', ONE_DAY)));
+    const write = async (): Promise<void> => {
+      // Once the lease is forgotten, a deletion looks like an expiry.
+      for (const key of ['sold', 'held again', 'same value']) await client.delete(key);
+      await client.set('sold', 'new');
+      await client.set('held again', 'new', ONE_DAY);
+      await client.set('same value', 'old');
+      await client.set('kept', 'old');
+    };
+    let writing: Promise<void> | undefined;
+    interceptLeaseQueries(() => (writing ??= write()), true);
+
+    const ttls = Object.fromEntries(parseTtls((await runCommand(store, argv)).out));
+    expect(ttls).toStrictEqual({ sold: 1, 'held again': 1, 'same value': 1, kept: undefined });
   });
 
   test('reads the time of a key that is set again before every query, and fails if the store cannot tell it', async () => {
