@@ -2,8 +2,9 @@
 
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { runInProcess } from '../fake-context.ts';
 import { buildEtcdBackup, createKeyValue } from '../offline/backups.ts';
 import { CliProcess } from '../processes.ts';
 
@@ -44,4 +45,35 @@ test('as many leases as a store holds on a heap of 64 MiB', async () => {
   const { exitStatus, out } = await restore(folder, '--engine', 'lsm');
   expect(exitStatus).toBe(0);
   expect(JSON.parse(out)).toMatchObject({ leases: leases.length + 1 });
+});
+
+test('a restore suggests serve only if the data fit into the share of each node in a container', async () => {
+  const folder = temporaryDirectory();
+  const backup = join(folder, 'backup.db');
+  const keyValues = Array.from({ length: 12 }, (_, i) => createKeyValue(`k${i}`, 'v'.repeat(1_000_000), 10 + i));
+  writeFileSync(backup, buildEtcdBackup(keyValues));
+  // One node has a quota of 28 MiB here, each of two has 10 MiB, and each of three has 4 MiB.
+  const container = vi.spyOn(process, 'constrainedMemory').mockReturnValue(144 * 2 ** 20);
+  onTestFinished(() => container.mockRestore());
+  const restoreTo = (name: string, ...options: readonly string[]) =>
+    runInProcess(['snapshot', 'restore', backup, '--data', join(folder, name), ...options]);
+
+  const { code, out, err } = await restoreTo('three');
+  expect([code, existsSync(join(folder, 'three/node-3'))]).toEqual([0, true]);
+  expect(out).not.toContain('oxide-kv serve');
+  expect(out).toContain("Copy each node's directory to its own machine, and start the first with: oxide-kv node");
+  expect(err).toMatch(/each of 3 nodes a quota of 4.0 MiB.* with --engine lsm or --nodes 2\n/);
+  expect((await restoreTo('json', '--json')).err).toBe(err);
+
+  for (const options of [
+    ['--nodes', '2'],
+    ['--engine', 'lsm'],
+  ]) {
+    const result = await restoreTo(options.join(''), ...options);
+    expect(result).toMatchObject({
+      code: 0,
+      out: expect.stringContaining('Start it: oxide-kv serve'),
+      err: expect.not.stringContaining('quota'),
+    });
+  }
 });
