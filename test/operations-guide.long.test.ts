@@ -366,6 +366,59 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
     expect(Number(/revision (\d+)/.exec((await run('set', 'a', '1')).out)?.[1])).toBeGreaterThan(1000 * lastIndex);
   });
 
+  test('a rescued shard rejoins the other one, and completes the transactions that were committed', async () => {
+    const addresses = [storeAddress, `127.0.0.1:${firstPort + 5}`];
+    const startShard = (i: number) =>
+      runWithServers(`${readBlock('serve', firstPort + 5 * i).trim()} -n 1 -d shard-${i}`);
+    const servers = (await Promise.all([0, 1].map(startShard))).flat();
+    const keys = Array.from({ length: 12 }, (_, i) => `key/${i}`);
+    {
+      await using writer = await connect(addresses.join('+'));
+      for (const key of keys) await writer.set(key, 'old', { ttlMs: 3_600_000 });
+    }
+
+    // A client has committed a transaction, and died before it could apply the writes on this shard.
+    await using shard = await connect(`etcd://${storeAddress}`);
+    await using homeShard = await connect(`etcd://${at(addresses, 1)}`);
+    const home = Number(
+      at(await homeShard.scan('\0shard\0'), 0)
+        .key.toString()
+        .slice('\0shard\0'.length),
+    );
+    const lockedKeys = await shard.scan('key/');
+    expect(lockedKeys.length).toBeGreaterThan(1);
+    for (const [i, { key, revision }] of lockedKeys.entries()) {
+      const write = i % 2 === 0 ? { action: 'update', revision } : { action: 'put', hasTtl: true };
+      const header = JSON.stringify({ coordinator: 'carl', number: 1, home, ...write });
+      await shard.set(`\0lock\0${key.toString()}`, `${header}\nnew`);
+      if (i % 2 === 1) await shard.set(`\0time\0${key.toString()}`, '', { ttlMs: 3_600_000 });
+    }
+    await homeShard.set('\0coordinator\0carl', '1 committed');
+    for (const { key } of await homeShard.scan('key/')) await homeShard.set(key, 'new', { ttlMs: 3_600_000 });
+    await at(servers, 0).stop('SIGKILL');
+
+    const recipe = readBlock('rescue')
+      .replaceAll('9901', String(firstPort + 10))
+      .replace(' DIR ', ' shard-0/node-1 ');
+    await runShell(`umask 022; trap 'kill $server' ERR\n${recipe}\nwait`);
+    expect(statSync(join(folder, 'rest.jsonl')).mode & 0o077).toBe(0);
+
+    // The temporary store still has these keys, so a second rescue must not save it.
+    const repetition = await startShell(`set +e\n${recipe.replace('rescued.db', 'second.db')}\nwait`).finished;
+    expect(repetition.err).toMatch(/is one of 2 shards|is not empty/);
+    expect(readdirSync(folder)).not.toContain('second.db');
+
+    await runWithServers(readBlock('backup').replace(/.*\n/, '').replace('backup.db', 'rescued.db'));
+    expect(await run('export', '-')).toMatchObject({ code: 64, err: expect.stringContaining('is one of 2 shards') });
+    const { out } = await runInProcess(['export', '-', '-e', addresses.join('+')]);
+    const records = out
+      .trimEnd()
+      .split('\n')
+      .map((line): unknown => JSON.parse(line));
+    expect(records).toHaveLength(keys.length);
+    for (const key of keys) expect(records).toContainEqual({ key, value: 'new', ttlMs: expect.any(Number) });
+  });
+
   test('a leader with a slow disk is found and relieved', async () => {
     const environment = `SLOW_SYNCS_FILE=sync-ms NODE_OPTIONS='--require "${ROOT}test/support/slow-syncs.cjs"'`;
     await runWithServers(readBlock('machines').replace('\n', `\nenv ${environment} `));

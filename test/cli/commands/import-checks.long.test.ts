@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ProgressLine } from '../../../src/cli/io/progress.ts';
 import { run } from '../../../src/cli/main.ts';
+import { connect } from '../../../src/client/connect.ts';
 import { findShardIndex } from '../../../src/client/sharding/sharded.ts';
 import { StoreClient } from '../../../src/client/store-client.ts';
 import { LEASES_MAX } from '../../../src/kv/operation.ts';
@@ -191,5 +192,31 @@ describe('an import does not report success', () => {
     const context = { ...createFakeContext({ stdin: LINES.join('') }), watchSignals };
     expect(await run(['import', '-', '--dry-run'], context)).toBe(130);
     expect([context.outSink.text, context.errSink.text]).toEqual(['', 'oxide-kv: Interrupted, nothing was set\n']);
+  });
+});
+
+describe('--rescue', () => {
+  const shardKeys = ['\0coordinator\0carl', '\0lock\0a', '\0shard\u00007', '\0time\0a', 'a'];
+  const lines = [...shardKeys, '\0pause\0p', '\0queue\0q'].map((key) => formatLine(key, '7 8')).join('');
+
+  test('keeps what makes a shard, but no pause and no queue', async () => {
+    const endpoint = await startStore(1);
+    expect(await runImport(endpoint, lines, '--rescue')).toMatchObject({ code: 0 });
+    await using client = await connect(`etcd://${endpoint}`);
+    expect((await client.scan('')).map(({ key }) => key.toString())).toEqual(shardKeys);
+  });
+
+  test.each(['b', '\0tx\0b'])('sets nothing in a store that has the key %j', async (key) => {
+    const endpoint = await startStore(1);
+    await using client = await connect(endpoint);
+    await client.set(key, '');
+    const result = await runImport(endpoint, lines, '--rescue');
+    expect(result).toMatchObject({ code: 1, err: expect.stringContaining('the store is not empty') });
+    expect(await client.scan('')).toHaveLength(1);
+  });
+
+  test('takes neither several clusters nor a prefix', async () => {
+    expect(await runImport(TWO_SHARDS, lines, '--rescue')).toMatchObject({ code: 64 });
+    expect(await runImport(ONE_CLUSTER, lines, '--rescue', '--prefix', 'a')).toMatchObject({ code: 64 });
   });
 });
