@@ -5,12 +5,13 @@ import { createServer, request as httpRequest } from 'node:http';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
-import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
+import { ALL_SECTIONS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import type { Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { announce } from './teacher.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const SECTION = defined(
@@ -23,6 +24,8 @@ const RIGHT_INDEX = [...QUESTION.choices.keys()].indexOf(QUESTION.correctKey);
 const WRONG_INDEX = RIGHT_INDEX === 0 ? 1 : 0;
 const VERDICT = /Your prediction was right|The answer is:/;
 const WAY_BACK = 'Back to your teacher’s section';
+const LEAD = 'Lead the class';
+const FIRST_SECTION = at(ALL_SECTIONS, 0);
 
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
 
@@ -218,7 +221,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await summary.json()).toHaveProperty(['votes', SECTION.name], { [at([...QUESTION.choices.keys()], 0)]: 1 });
   });
 
-  test("a second window keeps no vote open, and the projector's next slide calls the class back", async () => {
+  test('a second window keeps no vote open, and the phones follow it only while it leads', async () => {
     const [projector, laptop] = [await askQuestion(), await askQuestion()];
     const student = await openPage(SECTION.name);
     await turnTo(projector, 'step');
@@ -236,9 +239,111 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
     await projector.unrouteAll();
     await laptop.getByRole('combobox').selectOption('committing');
+    await waitForPoll(laptop);
+    await waitForPoll(student);
+    expect(student.url()).toContain(SECTION.name);
+    await laptop.getByRole('button', { name: LEAD }).dblclick();
     await student.waitForURL(/#committing$/);
     await projector.keyboard.press('PageUp');
+    await projector.getByRole('button', { name: LEAD }).click();
     await student.waitForURL(new RegExp(`#${SECTION.name}$`));
+  });
+
+  test('a copy of the projector’s tab reveals nothing, nor what it has shown once it leads', async () => {
+    const projector = await askQuestion();
+    const student = await openPage(SECTION.name);
+    await clickChoice(student, 0);
+    await projector.reload();
+    // Like a duplicated tab, this one gets a copy of the `sessionStorage`.
+    const [copy] = await Promise.all([
+      projector.waitForEvent('popup'),
+      projector.evaluate(() => void open(location.href)),
+    ]);
+    const expectWithheld = async (): Promise<void> => {
+      await waitForPoll(copy);
+      await waitForPoll(student);
+      await student.getByText('Your teacher will reveal').waitFor();
+    };
+    await copy.getByText('1 of 1 have answered').waitFor();
+    await turnTo(copy, 'rule');
+    await expectWithheld();
+    expect(await student.getByText('Voting has ended').count()).toBe(0);
+
+    await copy.getByRole('button', { name: LEAD }).click();
+    await projector.getByRole('button', { name: LEAD }).waitFor();
+    await turnTo(projector, 'answer');
+    await copy.reload();
+    await expectWithheld();
+    await turnTo(copy, 'answer', 'PageUp');
+    await student.getByText(VERDICT).waitFor();
+
+    await stopWithholding(projector);
+    await expect.poll(readSummary).toHaveProperty('withheldLessons', []);
+  });
+
+  test.each([
+    ['reloaded', true],
+    ['left open', false],
+  ])('a phone that is %s follows a new class, plays its first section, and chooses anew', async (_, isReloaded) => {
+    await announce(server, `section=${FIRST_SECTION.name}`);
+    const phone = await openPage('');
+    const firstSection = phone.locator(`#${FIRST_SECTION.name}`);
+    const playFirstSection = async (): Promise<void> => {
+      await firstSection.getByRole('button', { name: defined(FIRST_SECTION.action, 'action') }).click();
+      await firstSection.locator('[data-solved=true]').waitFor();
+    };
+    await waitForPoll(phone);
+    await playFirstSection();
+    await announce(server, `section=${SECTION.name}`);
+    await clickChoice(phone, WRONG_INDEX);
+    await phone.getByText('Your teacher will reveal').waitFor();
+    await announce(server, `reveal=${SECTION.name}`);
+    await phone.getByText('The answer is:').waitFor();
+    await phone.locator('#stale-leader').evaluate((section) => section.scrollIntoView());
+    await phone.waitForURL(/#stale-leader$/);
+
+    await restartServer();
+    await announce(server, 'section=start');
+    if (isReloaded) await phone.reload();
+    await waitForPoll(phone);
+    await announce(server, `section=${FIRST_SECTION.name}`);
+    await phone.waitForURL(`**/#${FIRST_SECTION.name}`);
+    await firstSection.getByText('The explanation appears here').waitFor();
+    await playFirstSection();
+
+    await announce(server, 'stop');
+    await findSection(phone).getByRole('button', { name: 'Show me' }).waitFor();
+    expect(await readChosen(phone)).toEqual([]);
+    await clickChoice(phone, RIGHT_INDEX);
+    await phone.getByText('Your prediction was right').waitFor();
+  });
+
+  test('a look at the second part releases nothing in a class that has seen the first section', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    const student = await openPage(SECTION.name);
+    for (const name of [FIRST_SECTION.name, SECOND_PART.name]) {
+      await teacher.getByRole('combobox').selectOption(name);
+      await waitForPoll(teacher);
+    }
+    await waitForPoll(student);
+    expect(await student.getByRole('button', { name: 'Show me' }).count()).toBe(0);
+  });
+
+  test('the bars of a tally share one scale, and stay inside their choices', async () => {
+    const teacher = await askQuestion();
+    for (const { name } of ALL_SECTIONS.filter(({ question }) => question !== undefined)) {
+      await teacher.goto(`${server.urls[0]}#lecture/${name}/tally-1`);
+      const bars = teacher.locator('.lecture-poll progress');
+      await bars.first().waitFor();
+      const widths = await bars.evaluateAll((all) =>
+        all.map((bar) => [bar.clientWidth, bar.parentElement?.clientWidth ?? 0]),
+      );
+      expect(new Set(widths.map(([bar]) => bar)).size, name).toBe(1);
+      expect(
+        widths.filter(([bar = 0, choice = 0]) => bar >= choice),
+        name,
+      ).toEqual([]);
+    }
   });
 
   test('behind a proxy, neither the name nor a typed address needs the last slash', async () => {
@@ -312,49 +417,47 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await clickChoice(student, 0);
     await teacher.getByText('1 of 1 have answered').waitFor();
     expect(await student.getByText(VERDICT).count()).toBe(0);
-    await teacher.route(/reveal=/, (route) => route.fulfill({ status: 502 }), { times: 1 });
+    await teacher.route(/&stop/, (route) => route.fulfill({ status: 502 }), { times: 1 });
     await stopWithholding(teacher);
     await teacher.getByRole('alert').getByText('does not respond').waitFor();
     await student.getByText(VERDICT).waitFor();
   });
 
   test('a student follows the teacher, except after scrolling away, in a level, and after the class', async () => {
-    const announce = (query: string): Promise<unknown> =>
-      fetch(`${server.urls[0]}class?token=${server.teacherToken}&${query}`, { method: 'PUT' });
     // The student's page is open before the class begins.
     const student = await openPage('');
     await student.setViewportSize({ width: 390, height: 664 });
     const wayBack = student.getByRole('link', { name: WAY_BACK });
     const readPlace = (): Promise<string | undefined> =>
       student.evaluate(() => document.elementFromPoint(innerWidth / 2, innerHeight / 2)?.closest('main > section')?.id);
-    await announce('section=request-vote');
+    await announce(server, 'section=request-vote');
     await student.waitForURL(/#request-vote$/);
-    await announce('section=election-timeout');
+    await announce(server, 'section=election-timeout');
     await expect.poll(readPlace).toBe('election-timeout');
     expect(await wayBack.count()).toBe(0);
 
     await student.locator('#stale-leader').evaluate((section) => section.scrollIntoView());
-    await announce('section=two-candidates');
+    await announce(server, 'section=two-candidates');
     await expect.poll(() => wayBack.getAttribute('href')).toBe('#two-candidates');
     expect(await readPlace()).toBe('stale-leader');
     await wayBack.click();
     await wayBack.waitFor({ state: 'detached' });
-    await announce('section=replicated-log');
+    await announce(server, 'section=replicated-log');
     await expect.poll(readPlace).toBe('replicated-log');
 
     await student.goto(`${server.urls[0]}#${at(LEVELS, 0).name}`);
     await student.locator('.goal').waitFor();
-    await announce('section=committing');
+    await announce(server, 'section=committing');
     await student.goBack();
     await wayBack.waitFor();
     expect(await readPlace()).toBe('replicated-log');
 
-    await announce(ALL_SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
+    await announce(server, ALL_SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
     await wayBack.waitFor({ state: 'detached' });
   });
 
   test('without a connection, a phone shows the answer only if its student goes on without the class', async () => {
-    await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=stale-leader`, { method: 'PUT' });
+    await announce(server, 'section=stale-leader');
     const student = await openPage(SECTION.name);
     // A fake clock shortens the pauses between the retries.
     await student.clock.install();
@@ -464,6 +567,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await expect.poll(() => readChosen(student)).toEqual([]);
     expect(await readSummary()).toEqual(expect.objectContaining({ votes: {}, solvedCountByLesson: {} }));
     await stopWithholding(teacher);
+    await findSection(student).getByRole('button', { name: 'Show me' }).waitFor();
+    await restartServer();
     await student.getByText('Your prediction was right').waitFor();
   });
 
@@ -498,6 +603,9 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await row.locator('b').innerText()).toBe('');
     await solveFirstLevel(student);
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
+    await student.close();
+    await row.getByText('1 here').waitFor({ state: 'detached' });
+    expect(await row.locator('b').innerText()).toBe('1');
   });
 
   test('on a phone, "Contents" leads from a section of either part to the download and to the levels', async () => {

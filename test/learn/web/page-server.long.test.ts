@@ -7,14 +7,21 @@ import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
+import {
+  Classroom,
+  PRESENCE_MS,
+  STUDENTS_MAX,
+  encodeReport,
+  parseReport,
+} from '../../../src/learn/lessons/classroom.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
-import { ALL_SECTIONS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
+import { ALL_SECTIONS, FIRST_PART, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { blockPorts } from '../../support/blocked-ports.ts';
 import { requireLinux } from '../../support/requirements.ts';
+import { announce } from './teacher.ts';
 
 const QUESTIONS = ALL_SECTIONS.flatMap(({ name, question }) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
@@ -60,8 +67,12 @@ function vote(student: string, key: string, round = 0): Promise<unknown> {
   return report(`student=${student}&vote=${SECTION_NAME}:${key}:${round}`);
 }
 
+function turn(query: string): Promise<unknown> {
+  return put(`class?token=${server.teacherToken}&${query}`);
+}
+
 function readSummary(query = ''): Promise<unknown> {
-  return put(`class?token=${server.teacherToken}&student=${TEACHER}${query}`);
+  return announce(server, `student=${TEACHER}${query}`);
 }
 
 test('serves the page with the attribute that enables classroom reports', async () => {
@@ -86,6 +97,7 @@ test('counts only the latest answer of each student, and remembers the solved le
     voteCountByLesson: { [SECTION_NAME]: 2 },
     votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 1, [SECOND_CHOICE]: 1 } },
     withheldLessons: QUESTIONS.slice(1).map(({ name }) => name),
+    lead: { windowId: 'test', term: 1 },
     join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
   });
 });
@@ -177,6 +189,39 @@ test('withholds nothing of the first part during the second, unless the teacher 
 
   await readSummary(`&reveal=${secondNames[0]}&section=${SECTION_NAME}`);
   expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: secondNames.slice(1) });
+});
+
+test.each(FIRST_PART.lessons)('after "$name", a look at the second part releases nothing', async ({ name }) => {
+  for (const section of [name, FIRST_PART.name, SECOND_PART.name, 'timing']) await readSummary(`&section=${section}`);
+  expect(await report(`student=${ANN}`)).toMatchObject({ withheldLessons: QUESTIONS.map((each) => each.name) });
+});
+
+test('only a new turn of the leading window moves the class, and only a higher term takes the lead', async () => {
+  const reveal = `section=timing&reveal=${SECTION_NAME}`;
+  await turn(reveal);
+  await turn(`window=a&term=1&turn=5&section=${SECTION_NAME}&close=${SECTION_NAME}`);
+  for (const query of ['', 'window=b&term=1&turn=9', 'window=b&term=x&turn=9', 'window=a&term=1&turn=4']) {
+    await turn(`${query}&${reveal}&open=${SECTION_NAME}`);
+  }
+  const state = { withheldLessons: QUESTIONS.map(({ name }) => name), ballots: { [SECTION_NAME]: { isOpen: false } } };
+  expect(await report(`student=${ANN}`)).toMatchObject({ ...state, teacherSection: SECTION_NAME });
+
+  await turn('window=b&term=2&turn=1&section=committing');
+  await turn(`window=a&term=2&turn=6&${reveal}`);
+  expect(await report(`student=${ANN}`)).toMatchObject({ ...state, teacherSection: 'committing' });
+  expect(await turn('window=a&term=1&turn=7&stop')).toMatchObject({ withheldLessons: [], lead: { windowId: 'b' } });
+});
+
+test('a student who no longer reports has no lesson open, and keeps the vote', async () => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  onTestFinished(() => void vi.useRealTimers());
+  await report(`student=${ANN}&place=${LEVEL_NAME}&vote=${SECTION_NAME}:${FIRST_CHOICE}:0`);
+  vi.advanceTimersByTime(PRESENCE_MS);
+  await report(`student=${BEN}&place=free`);
+  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
+  expect(await readSummary()).toEqual(
+    expect.objectContaining({ studentCount: 2, openCountByLesson: { free: 1 }, votes }),
+  );
 });
 
 test('the second part tells no answer for which a student of the first is waiting', async () => {

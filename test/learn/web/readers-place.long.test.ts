@@ -12,6 +12,7 @@ import { findFreePorts } from '../../support/ports.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { BROWSERS, type Driver, type View } from './drivers.ts';
 import { waitForFrames } from './page-probes.ts';
+import { announce } from './teacher.ts';
 
 let port = 0;
 const server = createServer(({ url = '' }, response) => {
@@ -158,7 +159,7 @@ for (const [browserName, options, drive] of BROWSERS) {
       const pageServer = await PageServer.start({ host: '127.0.0.1', port: 0 });
       onTestFinished(() => pageServer.close());
       const [url] = pageServer.urls;
-      await fetch(`${url}class?token=${pageServer.teacherToken}&section=request-vote`, { method: 'PUT' });
+      await announce(pageServer, 'section=request-vote');
       const { open, press, run } = await drive();
       await open(url);
       await expect.poll(() => run(() => location.hash)).toBe('#request-vote');

@@ -7,6 +7,7 @@ import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
 import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { announce } from './teacher.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
@@ -62,11 +63,8 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
   test('neither gives away what a teacher withholds', async () => {
     const server = await PageServer.start({ host: '127.0.0.1', port: 0 });
     onTestFinished(() => server.close());
-    const reveal = async (lessons: readonly { name: string }[]): Promise<void> => {
-      const query = [`token=${server.teacherToken}&student=${'a'.repeat(32)}`, ...lessons.map(({ name }) => name)];
-      const response = await fetch(`${server.urls[0]}class?${query.join('&reveal=')}`, { method: 'PUT' });
-      expect(response.status).toBe(200);
-    };
+    const reveal = (lessons: readonly { name: string }[]): Promise<unknown> =>
+      announce(server, lessons.map(({ name }) => `reveal=${name}`).join('&'));
     await reveal([]);
     await page.emulateMedia({ media: 'print' });
 

@@ -5,6 +5,10 @@ import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
 import { findPart } from '../../lessons/parts.ts';
+import { getOrSetStoredValue } from './progress.ts';
+
+/** The class in which this page got to its place, if any. It is stored, because a reload keeps that place. */
+let joinedClassId = getOrSetStoredValue('joined');
 
 interface FollowTeacherProps {
   readonly classState: ClassState | undefined;
@@ -21,17 +25,22 @@ export function isSectionCentered(name: string): boolean {
 
 /**
  * Takes the student along if the student is at the section that the teacher leaves. Anybody else stays, and gets a link
- * to the teacher's section. A page that is still at the start of the essay goes to the class when it joins.
+ * to the teacher's section. A page goes to the class when it joins, if it is still at the start of the essay, or where
+ * an earlier class has left it.
  */
 export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProps): ReactNode {
   const teacherSection = findPart(classState?.teacherSection) && classState?.teacherSection;
   const previousSection = useRef(at(ESSAY, 0).name);
+  const classId = classState?.isInClass ? classState.classId : undefined;
   const follow = useEffectEvent((name: string) => {
+    const isLeftOver = joinedClassId !== classId;
+    joinedClassId = getOrSetStoredValue('joined', classId);
+
     // `place` lags behind a scrolling student, so the screen decides.
     const isWithTeacher = isSectionCentered(previousSection.current);
     const hasTeacherMoved = name !== previousSection.current;
     previousSection.current = name;
-    if (!isWithTeacher || !hasTeacherMoved) return;
+    if (!isLeftOver && !(isWithTeacher && hasTeacherMoved)) return;
 
     // Unlike scrolling, a new address also takes the keyboard and a screen reader to the section.
     location.replace(`#${name}`);
@@ -39,8 +48,9 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
   });
   // The student is moved before the browser paints, so that the link does not flash.
   useLayoutEffect(() => {
+    joinedClassId ??= getOrSetStoredValue('joined', classId);
     if (teacherSection !== undefined) follow(teacherSection);
-  }, [teacherSection]);
+  }, [classId, teacherSection]);
 
   const isAway = teacherSection !== undefined && teacherSection !== place;
   return (

@@ -30,6 +30,8 @@ export interface QuestionState {
 }
 
 export interface ClassroomView {
+  /** The run of the server. A view must keep nothing that was done in an earlier one. */
+  readonly classId: string;
   /** The latest response of the server. It is undefined until this view has got one, and without a connection. */
   readonly classState: ClassState | undefined;
   /** Whether the page cannot reach a class that it is waiting for. */
@@ -60,14 +62,15 @@ export function useClassroom(currentLesson: string): ClassroomView {
 
   const getQuestionState = readQuestionStates();
   return {
+    classId: getClassId(),
     classState: isConnected ? body : undefined,
-    isDisconnected: !isConnected && !isAlone && (classState === undefined || isInClass()),
+    isDisconnected: !isConnected && !isAlone && (classState === undefined || isAnyWithheld()),
     solvedLessons: readProgress(isInClass() ? getClassId() : NO_CLASS).solvedLessons,
     getQuestionState,
     choose: (name, key) => {
       const { round } = classState?.ballots[name] ?? INITIAL_BALLOT;
       if (getQuestionState(name).isWithheld) recordVote(getClassId(), name, { key, round });
-      else for (const id of [NO_CLASS, ...(isInClass() ? [getClassId()] : [])]) recordProgress(id, name, false, key);
+      else for (const id of [NO_CLASS, getClassId()]) recordProgress(id, name, false, key);
       redraw();
     },
     recordSolved: (name) => {
@@ -86,6 +89,10 @@ function getClassId(): string {
 }
 
 function isInClass(): boolean {
+  return !isAlone && classState?.isInClass === true;
+}
+
+function isAnyWithheld(): boolean {
   return !isAlone && classState !== undefined && classState.withheldLessons.length > 0;
 }
 
@@ -125,7 +132,7 @@ function readQuestionStates(): (name: string) => QuestionState {
     const prediction = pendingChoice ?? answers.get(name) ?? ownAnswers?.get(name);
     return {
       isWithheld,
-      isClosed: isInClass() && !ballot.isOpen,
+      isClosed: isAnyWithheld() && !ballot.isOpen,
       choice: isWithheld ? countedChoice : (countedChoice ?? prediction),
       pendingChoice: isWithheld ? pendingChoice : undefined,
       isLate: isUncounted && pendingChoice === undefined,

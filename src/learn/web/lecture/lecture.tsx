@@ -77,7 +77,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         <title>{`Raft lecture · ${slide.chapter.title}`}</title>
         <header>
           <ChapterChooser slides={slides} slide={slide} onChoose={openChapter} />
-          {lectureClass.alert !== undefined && <p role="alert">{wrapText(lectureClass.alert)}</p>}
+          <ClassNotice lectureClass={lectureClass} />
           {figure.fragment !== undefined && (
             <a className="button quiet" href={`#${figure.fragment}`}>
               Take over
@@ -205,6 +205,18 @@ function ChapterChooser(props: {
         </option>
       ))}
     </select>
+  );
+}
+
+/** Says why the phones do not follow this window, if they do not. */
+function ClassNotice({ lectureClass }: { lectureClass: LectureClass }): ReactNode {
+  const { alert, isLedElsewhere, takeLead } = lectureClass;
+  if (alert !== undefined) return <p role="alert">{wrapText(alert)}</p>;
+  if (!isLedElsewhere) return undefined;
+  return (
+    <button className="primary" title="The phones follow another window" onClick={takeLead}>
+      Lead the class
+    </button>
   );
 }
 
