@@ -97,6 +97,7 @@ describe('a client of one cluster', () => {
     const server = await openServer(blue);
     const kv = await connect(getServerEndpoint(server), LONG_TIMEOUT);
     closeLater(kv);
+    await kv.get('a');
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();
     await expect.poll(() => blue.openWatchCount).toBe(1);
@@ -155,6 +156,7 @@ describe('a client whose node is cut off from the majority', () => {
     const { first, second, leader, endpoints, cutOff } = await openMembers();
     const kv = await connect(endpoints.slice(0, 1));
     closeLater(kv);
+    await kv.get('a');
     const next = kv.watch('', { after: 1 })[Symbol.asyncIterator]().next();
     await expect.poll(() => first.openWatchCount).toBe(1);
     cutOff(status);
@@ -200,6 +202,7 @@ describe('a client whose node is cut off from the majority', () => {
     const { first, leader, endpoints, heldResponses, cutOff } = await openMembers();
     const kv = await connect(endpoints.slice(0, 1), { atMostOnce: true });
     closeLater(kv);
+    await kv.get('a');
     cutOff({ leader: undefined });
     const write = kv.set('a', '1');
     await kv.get('a');

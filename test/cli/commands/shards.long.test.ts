@@ -116,7 +116,7 @@ describe('commands on two clusters', () => {
     expect(await sendLine(a, { BeginTx: beginTxRequest })).toMatchObject({ status: 'ok' });
     const file = join(folder, 'one.jsonl');
     // The command line exports no single shard, but version 0.1.0 did.
-    const shardClient = await connect(a);
+    const shardClient = await connect(`etcd://${a}`);
     const records = (await shardClient.scan('')).map(({ key, value }) => ({ key: String(key), value: String(value) }));
     await shardClient.close();
     writeFileSync(file, records.map((record) => `${JSON.stringify(record)}\n`).join(''));

@@ -1,0 +1,84 @@
+/** Tests that a program which names only one shard does not take it for the store. */
+
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { Cluster, type RemoteClient, connect, sharded } from '../../../src/index.ts';
+import { LONG_TIMEOUT } from '../../support/client-timeouts.ts';
+
+const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
+let clusters: readonly Cluster[] = [];
+let [a, b] = ['', ''];
+
+async function open(endpoint: string): Promise<RemoteClient> {
+  const client = await connect(endpoint, LONG_TIMEOUT);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+beforeAll(async () => {
+  clusters = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
+  [a = '', b = ''] = clusters.map((cluster) => cluster.node(1).client);
+  const store = sharded(clusters.map((cluster) => cluster.client()));
+  for (const key of KEYS) await store.set(key, 'old');
+  await store.close();
+});
+afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
+
+const readFirst = <T>(items: AsyncIterable<T>): Promise<IteratorResult<T>> => items[Symbol.asyncIterator]().next();
+
+const CALLS: Record<string, (client: RemoteClient) => Promise<unknown>> = {
+  get: (client) => client.get('k1'),
+  getText: (client) => client.getText('k1'),
+  set: (client) => client.set('k1', 'new'),
+  'set with a time to live': (client) => client.set('k1', 'new', { ttlMs: 60_000 }),
+  cas: (client) => client.cas('k1', null, 'new'),
+  delete: (client) => client.delete('k1'),
+  clear: (client) => client.clear(''),
+  increment: (client) => client.increment('count'),
+  scan: (client) => client.scan(''),
+  'an iterated scan': (client) => readFirst(client.scan('')),
+  'a transaction that reads': (client) => client.transaction((tx) => tx.get('k1')),
+  'a transaction that scans': (client) => client.transaction((tx) => tx.scan('k')),
+  'a transaction that only writes': (client) => client.transaction((tx) => tx.set('k1', 'new')),
+  watch: (client) => readFirst(client.watch('')),
+  'a watch of the existing keys': (client) => readFirst(client.watch('', { after: 0 })),
+  'a watch after a revision': (client) => readFirst(client.watch('', { after: 1 })),
+  'a watch after a revision of another shard': (client) => readFirst(client.watch('', { after: 1_000_000 })),
+  lock: (client) => client.lock('job', () => undefined),
+  'a lock that does not wait': (client) => client.lock('job', () => undefined, { wait: false }),
+};
+
+const refusal = () => ({
+  code: 'bad_request',
+  message: expect.stringMatching(`^${a} is one of 2 shards, and has only some of the store's keys.*joined with \\+`),
+});
+
+test.each(Object.entries(CALLS))('%s is refused each time, and changes nothing', async (_, call) => {
+  const [client, reader] = [await open(a), await open(`etcd://${a}`)];
+  const before = await reader.scan('');
+  for (let i = 0; i < 2; i++) await expect(call(client)).rejects.toMatchObject(refusal());
+  expect(await reader.scan('')).toEqual(before);
+});
+
+test('the shard can still be administered', async () => {
+  const client = await open(a);
+  expect(await client.status()).toMatchObject({ leader: { id: 1 } });
+  await expect(client.removeNode(7)).rejects.toMatchObject({ code: 'not_member' });
+});
+
+test('sharded() combines such clients, each of which goes on refusing to be used alone', async () => {
+  const first = await open(a);
+  await expect(first.get('k1')).rejects.toMatchObject(refusal());
+  const store = sharded([first, await open(b)]);
+  onTestFinished(() => store.close());
+
+  const changes = store.watch('k');
+  await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
+  expect(await readFirst(changes)).toMatchObject({ value: { value: Buffer.from('new') } });
+  // Each lock has a second contender, which waits in its queue.
+  const names = [...KEYS, ...KEYS].map((key) => `locks/${key}`);
+  await Promise.all(names.map((name) => store.lock(name, (_signal, _token, fenced) => fenced.increment('count'))));
+  expect(await store.getText('count')).toBe('12');
+  expect(await store.scan('k')).toHaveLength(KEYS.length);
+  expect(await store.clear('count')).toBe(1);
+  await expect(first.get('k1')).rejects.toMatchObject(refusal());
+});
