@@ -474,6 +474,16 @@ describe('member', () => {
     expect(result).toMatchObject({ code: 69, out: '', err: expect.stringContaining(reason) });
   });
 
+  test('add advises to wait at the client address of the new node, if that is known', async () => {
+    service.status = {
+      ...STATUS,
+      members: [{ id: 4, role: 'promoting', address: 'four:8001', client: `127.0.0.1:${server.port}` }],
+    };
+    expect((await runCommand(['member', 'add', '4', 'four:8001'])).out).toContain(
+      `--wait 10m -e 127.0.0.1:${server.port}\``,
+    );
+  });
+
   test('add, promote and remove each send one change with a read index, and report the result', async () => {
     expect((await runCommand(['member', 'add', '4', '127.0.0.1:8004'])).out).toBe(
       'Node 4 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m -e ITS_CLIENT_ADDRESS` has succeeded at node 4\n',

@@ -53,7 +53,7 @@ function readLeader(projector: CliProcess): { readonly id: number; readonly term
   return { id: Number(id), term: Number(term) };
 }
 
-test('a class checks its network, corrects its mistakes, and closes lids', requireLinux(), async () => {
+test('a class checks its network, corrects its mistakes, closes lids, and grows', requireLinux(), async () => {
   const folder = temporaryDirectory();
   const startNode = (laptop: number, edit = (line: string): string => line): CliProcess =>
     startOn(folder, laptop, edit(readCommand('board', 0, laptop).join(' ')).split(' '));
@@ -111,6 +111,20 @@ test('a class checks its network, corrects its mistakes, and closes lids', requi
   await Promise.all(nodes.slice(0, 3).map((node) => node.stop('SIGINT')));
   startNode(1);
   await writeKey(5);
+
+  // A late laptop joins, and reads what was written before. The command that it prints names a node that listens.
+  const lateNode = startOn(folder, 8, readCommand('join', 0, 8));
+  await lateNode.waitForOutput(new RegExp(`oxide-kv member add 6 ${SUBNET}.8:8001 -e ${SUBNET}.1:9001,`));
+  expect(await runInProcess(readCommand('add', 0, 8, 5))).toMatchObject({ code: 0 });
+  expect(await runInProcess(readCommand('add', 1, 8))).toMatchObject({ code: 0 });
+  await projector.waitForOutput(/members: n1 n2 n3 n4 n5 n6\n/);
+  await expectKey(5, 8);
+
+  // Two laptops are still stopped, so the new one is needed for the majority, which is now four of six.
+  await writeKey(8);
+  await lateNode.stop('SIGINT');
+  const writeWithThree = await runInProcess([...readCommand('write', 0, 5), '--timeout', '1000']);
+  expect([EXIT.unavailable, EXIT.unknown]).toContain(writeWithThree.code);
 });
 
 test('the fallback runs five nodes on one machine', async () => {
