@@ -1,5 +1,6 @@
 /** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
 
+import { UnsafeDiskError } from '../cluster/start-error.ts';
 import { type ErrorCode, CorruptionError, getErrorMessage, OxideError, StorageError } from '../lib/errors.ts';
 import { hideSecrets } from '../lib/text.ts';
 
@@ -98,6 +99,7 @@ const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
  * An error from another thread has lost its class, so bugs are recognized by the error's name.
  */
 export function convertStartError(error: unknown): unknown {
+  if (error instanceof UnsafeDiskError) return new CommandError(error.code, error.message, { exitCode: EXIT.usage });
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError) return error;
   if (!(error instanceof Error) || BUG_ERROR_NAMES.has(error.name)) return error;
   return new CommandError('start_failed', error.message, { cause: error });

@@ -20,6 +20,9 @@ export class StartError extends Error {
 /** A client port is taken or blocked, and only `strict` keeps the cluster from moving to other ports. */
 export class BlockedPortError extends OxideError {}
 
+/** A server was to begin a store on a disk that cannot make it durable. Starting it again does not help. */
+export class UnsafeDiskError extends OxideError {}
+
 /**
  * Converts a storage error into a {@link StartError}, so that callers get the same error whether the start failed in
  * the supervisor or in the node's thread.

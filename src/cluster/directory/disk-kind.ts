@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { syncDirectory } from '../../storage/fs.ts';
+import { UnsafeDiskError } from '../start-error.ts';
 
 /**
  * The mount id for a disk that only one kernel can mount at a time. Unlike other mount ids, it stays the same after a
@@ -52,6 +53,16 @@ export function checkDirectorySync(path: string): string | undefined {
   const problem = 'cannot sync directories, which is common for network drives and shared folders';
   const consequence = 'a power cut may lose new files, including acknowledged writes';
   return `The disk of "${path}" ${problem}: ${consequence}`;
+}
+
+/**
+ * Keeps a server from beginning a store in `path`, if its disk cannot sync directories. Call it before anything is
+ * written there, so that the next start does not find an existing store.
+ */
+export function rejectUnsafeDisk(path: string): void {
+  const warning = checkDirectorySync(path);
+  if (warning === undefined) return;
+  throw new UnsafeDiskError('storage_failed', `${warning}. To begin a store, give --data a directory on a local disk`);
 }
 
 function isLocal(path: string, device: number): boolean {
