@@ -249,6 +249,17 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.waitForURL(new RegExp(`#${SECTION.name}$`));
   });
 
+  test('the projector keeps the lead through "Take over" and a reload there', async () => {
+    const projector = await askQuestion();
+    await projector.getByRole('link', { name: 'Take over' }).click();
+    const wayBack = projector.getByRole('link', { name: 'Back to the lecture' });
+    await wayBack.waitFor();
+    await projector.reload();
+    await wayBack.click();
+    await turnTo(projector, 'answer');
+    await expect.poll(readSummary).toHaveProperty('withheldLessons', expect.not.arrayContaining([SECTION.name]));
+  });
+
   test('a copy of the projector’s tab reveals nothing, nor what it has shown once it leads', async () => {
     const projector = await askQuestion();
     const student = await openPage(SECTION.name);
