@@ -16,7 +16,7 @@ const unstoredRecords = new Map<string, EntryRecord>();
 /** Returns the key of the browser's current entry. A key that was given to another address does not count. */
 function readKey(): string | undefined {
   const key = getValueAtPath(history.state, 'visitKey');
-  const hash = getValueAtPath(history.state, 'hash') ?? location.hash;
+  const hash = getValueAtPath(history.state, 'hash');
   return typeof key === 'string' && hash === location.hash ? key : undefined;
 }
 
@@ -39,6 +39,11 @@ export function openEntry(): void {
 export function keepEntry(): void {
   const isUnmarked = location.hash === shown.hash && readKey() === undefined;
   if (isUnmarked) history.replaceState({ visitKey: shown.key, hash: shown.hash }, '');
+}
+
+/** Identifies the entry that is shown. Every view is drawn again when it changes. */
+export function getEntryKey(): string {
+  return shown.key;
 }
 
 /** Whether the browser has gone to another entry than the one that the page shows. */

@@ -8,6 +8,8 @@ export interface Playback {
   /** The index of the still to draw. */
   readonly index: number;
   readonly isPlaying: boolean;
+  /** The still at which playing stops, or has stopped. */
+  readonly endIndex: number;
   /** Stops at a still. */
   readonly show: (index: number) => void;
   /** Plays from one still to a later one, and stops there. */
@@ -65,5 +67,5 @@ export function usePlayback(isInView = true): Playback {
     };
   }, [motion, isInView]);
 
-  return { index, isPlaying: motion !== undefined, show, play, playStep };
+  return { index, isPlaying: motion !== undefined, endIndex: motion?.endIndex ?? index, show, play, playStep };
 }

@@ -1,0 +1,56 @@
+/** Keeps the position of each figure with the entry of the history, so that Back, Forward and a reload return to it. */
+
+import { useEffectEvent, useLayoutEffect } from 'react';
+import {
+  expectBoolean,
+  expectFields,
+  expectNatural,
+  getValueAtPath,
+  isObject,
+  tryValidate,
+} from '../../../lib/validate.ts';
+import { getEntryKey, readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
+import type { Playback } from './playback.tsx';
+import type { Step } from './recording.ts';
+
+/** A figure plays from the still `index` to the still `endIndex`, or rests if the two are equal. */
+const POSITION_VALIDATOR = expectFields({
+  index: expectNatural(),
+  endIndex: expectNatural(),
+  isBeforeAnswer: expectBoolean,
+});
+type FigurePosition = ReturnType<typeof POSITION_VALIDATOR>;
+
+export function readFigurePosition(key: string): FigurePosition | undefined {
+  return tryValidate(POSITION_VALIDATOR, getValueAtPath(readEntryRecord(), 'figures', key));
+}
+
+export function storeFigurePosition(key: string, position: FigurePosition | undefined): void {
+  const { figures } = readEntryRecord();
+  updateEntryRecord({ figures: { ...(isObject(figures) && figures), [key]: position } });
+}
+
+/**
+ * Goes to the stored position once a figure has its `steps`, and whenever another entry is shown. In an entry that has
+ * none, the figure stays where it is.
+ */
+export function useStoredPosition(key: string, steps: readonly Step[], answerIndex: number, playback: Playback): void {
+  const entryKey = getEntryKey();
+  const lastIndex = steps.at(-1)?.restIndex ?? 0;
+  const restore = useEffectEvent(() => {
+    const stored = readFigurePosition(key);
+    if (lastIndex === 0 || stored === undefined || stored.endIndex > lastIndex) return;
+    if (stored.index < stored.endIndex) playback.play(stored.index, stored.endIndex);
+    else playback.show(stored.endIndex);
+  });
+  useLayoutEffect(() => restore(), [entryKey, lastIndex]);
+
+  // A step that is playing begins again, so nothing has to be stored for each of its stills.
+  const { isPlaying, endIndex } = playback;
+  const index = isPlaying
+    ? (steps.findLast(({ firstIndex }) => firstIndex <= playback.index)?.firstIndex ?? 0)
+    : endIndex;
+  useLayoutEffect(() => {
+    if (lastIndex > 0) storeFigurePosition(key, { index, endIndex, isBeforeAnswer: index < answerIndex });
+  }, [entryKey, key, lastIndex, index, endIndex, answerIndex]);
+}
