@@ -75,6 +75,40 @@ type Way = readonly [name: string, from: string, to: string, act: (reader: Reade
 const WAYS: readonly Way[] = [
   ['an address', `#${SECTION}`, SECTION, () => Promise.resolve()],
   ['a reload', `#${SECTION}`, SECTION, (_, { go }) => go('Refresh')],
+  [
+    'a reload after "Pause"',
+    '#figure-8-old-entry',
+    'figure-8-old-entry',
+    async ({ enter }, { go }) => {
+      await enter('#figure-8-old-entry > button');
+      await enter('#figure-8-old-entry [aria-label=Pause]');
+      await go('Refresh');
+    },
+  ],
+  [
+    'a reload at a button that is then disabled',
+    '#one-server',
+    'one-server',
+    async ({ waitFor }, { go, run }) => {
+      await run(() => document.querySelector<HTMLElement>('#one-server > button')?.focus());
+      // This uncovers the section without moving the focus, as a second tab would.
+      await run(() => localStorage.setItem('oxide-kv.progress', 'class=&solved=one-server'));
+      await go('Refresh');
+      await waitFor('#one-server > button:disabled');
+    },
+  ],
+  [
+    'Back while Contents is open',
+    '#request-vote',
+    'request-vote',
+    async ({ choose, enter, waitFor }, { go }) => {
+      await choose(SECTION);
+      await enter(`#${SECTION} hgroup button`);
+      await waitFor('dialog[open]');
+      await go('Back');
+      await waitFor('.essay:not(:has(dialog))');
+    },
+  ],
   ['a link within a part', '#request-vote', SECTION, ({ choose }) => choose(SECTION)],
   ['a link to the other part', '#request-vote', 'snapshots', ({ choose }) => choose('snapshots')],
   ['a link to the top of the other part', '#request-vote', 'figure-7', ({ choose }) => choose('figure-7')],

@@ -168,6 +168,8 @@ export function goToPlace(sectionName: string | undefined): void {
 
   const repeat = (): void => {
     isArriving = true;
+    // A dialog belongs to the entry in which it was opened, and would keep the focus from the place.
+    document.querySelector('dialog')?.close();
     if (stored !== undefined) returnTo(stored);
     else if (section === null) scrollTo(0, 0);
     else scrollToTopOf(section);

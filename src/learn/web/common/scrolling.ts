@@ -20,7 +20,12 @@ export function moveTabStart(element: Element): void {
   const needsTabIndex = !element.hasAttribute('tabindex');
   if (needsTabIndex) element.tabIndex = -1;
   element.focus({ preventScroll: true });
+  const hasFocus = document.activeElement === element;
   if (needsTabIndex) element.removeAttribute('tabindex');
+
+  // A disabled or hidden element takes no focus, so Tab goes on from what comes before it.
+  const previous = element.previousElementSibling ?? element.parentElement;
+  if (!hasFocus && previous !== null) return moveTabStart(previous);
   // Only a link keeps the focus, because a button would take the next Space. The browser still remembers the point.
   if (!element.matches('a')) element.blur();
 }
