@@ -15,6 +15,7 @@ import {
   describeElection,
   describeLoss,
   describeUndecidedElection,
+  describeWipes,
   describeFirstAppend,
   describeSnapshot,
 } from './diagram-steps.ts';
@@ -109,6 +110,7 @@ export function buildDiagramContent(
     const earlierSteps = [
       ...firstAppendSteps.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
       ...analysis.steps,
+      ...describeWipes(history, !analysis.steps.some(({ breaksRule }) => breaksRule)),
     ]
       .filter((step) => step !== violatingStep)
       .slice(1 - STEP_LETTERS.length);
@@ -165,7 +167,12 @@ function summarizeRecentEvents(history: History): DiagramContent {
     if (kind === 'elected') return describeElection(history, server);
     return [{ frameIndex, server, label: `n${server.id} crashes`, text: 'crashes.' }];
   });
-  const shownSteps = [...steps, ...describeUndecidedElection(history), ...describeSnapshot(history)]
+  const shownSteps = [
+    ...steps,
+    ...describeWipes(history),
+    ...describeUndecidedElection(history),
+    ...describeSnapshot(history),
+  ]
     .toSorted((a, b) => a.frameIndex - b.frameIndex)
     .slice(-STEP_LETTERS.length);
   const entries = recentEvents.flatMap(({ entry }) => entry ?? []);

@@ -233,10 +233,21 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   return [{ ...step, text, deliveries, breaksRule: minorityText !== undefined || isOldTerm }];
 }
 
-/** Describes how servers lost an entry without receiving another entry in its place. */
+/** Describes the last wipe of a disk, and names the servers that were wiped before. */
+export function describeWipes({ events }: History, breaksRule = false): readonly Step[] {
+  const wipes = events.filter(({ kind }) => kind === 'wiped');
+  const wipe = wipes.at(-1);
+  if (wipe === undefined) return [];
+  const ids = wipes.map(({ server }) => server.id).filter((id) => id !== wipe.server.id);
+  const othersText = ids.length > 0 ? ` The same has happened to ${formatServers(ids)}.` : '';
+  const text = `is **wiped**, and loses its term, its vote and its log.${othersText}`;
+  return [{ ...wipe, label: `n${wipe.server.id} is wiped`, text, breaksRule }];
+}
+
+/** Describes how servers lost an entry, other than by a wipe, without receiving another entry in its place. */
 export function describeLoss(history: History, entry: LogEntry): readonly Step[] {
   const [loss, ...otherLosses] = listEvents(history, 'removed', entry).filter(
-    ({ server }) => findEntry(server, entry.index) === undefined,
+    ({ server }) => findEntry(server, entry.index) === undefined && server.isWiped !== true,
   );
   if (loss === undefined) return [];
 

@@ -18,7 +18,7 @@ export interface ServerAtFrame {
   readonly server: ServerState;
 }
 
-type RoleOrStatusChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
+type RoleOrStatusChange = 'campaigned' | 'elected' | 'crashed' | 'wiped' | 'restarted';
 
 /**
  * A change in the state of one server. The first frame is compared with an empty state, so its contents count as
@@ -74,7 +74,8 @@ function listChanges(before: ServerState | undefined, server: ServerState, frame
   const isNewRole = server.role !== before?.role || server.currentTerm !== before.currentTerm;
   const isDown = server.status === 'crashed';
   const wasDown = before?.status === 'crashed';
-  if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', frameIndex, server });
+  if (server.isWiped === true && before?.isWiped !== true) events.push({ kind: 'wiped', frameIndex, server });
+  else if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', frameIndex, server });
   if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', frameIndex, server });
   if (isNewRole && isLeading(server)) events.push({ kind: 'elected', frameIndex, server });
 

@@ -63,13 +63,15 @@ export class ServerTracer {
       const cached = this.#cachedStates.get(id);
       if (cached?.dependencies.every((dependency, i) => dependency === dependencies[i]) === true) return cached.state;
 
+      const raftState = this.#readRaftState(node, cached, received);
       const newState = {
         id,
         status,
         membership,
         faults: listFaults(node),
         stateMachine: this.#host.node(id).peekKeyValues(STATE_MACHINE_KEYS_MAX),
-        ...this.#readRaftState(node, cached, received),
+        ...raftState,
+        ...(node.wasWiped && { isWiped: raftState.currentTerm === 0 }),
       } as const;
       const state = reuseUnchanged(cached?.state, this.#hasJointConsensus ? newState : keepNewConfiguration(newState));
       this.#cachedStates.set(id, { state, dependencies, lastObservation: observation });
@@ -78,7 +80,7 @@ export class ServerTracer {
   }
 
   #readRaftState(
-    { id, observation, clock }: ScheduledNode,
+    { id, observation, clock, wasWiped }: ScheduledNode,
     cached: CachedState | undefined,
     received: readonly Message[],
   ): Omit<ServerState, 'id' | 'status' | 'membership' | 'faults'> {
@@ -104,7 +106,8 @@ export class ServerTracer {
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
     const isSameTimer = cached?.lastObservation?.raft.deadlineMs === deadlineMs;
     const startMs = (isSameTimer ? previousState?.electionTimer?.startMs : undefined) ?? nowMs;
-    const hasTimer = role !== 'leader' && isVoter && Number.isFinite(deadlineMs);
+    const exclusion = wasWiped ? simNode.node.inspector.exclusion : undefined;
+    const hasTimer = role !== 'leader' && isVoter && exclusion === undefined && Number.isFinite(deadlineMs);
 
     const hasHeardFromLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
@@ -126,6 +129,7 @@ export class ServerTracer {
       trustsLeaderUntilMs:
         leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + this.#electionMs),
       lostLog: observation.lostLog,
+      exclusion,
     };
   }
 }

@@ -302,7 +302,7 @@ const RULE_VIOLATION_TEXTS: Readonly<Record<string, RegExp>> = {
   'ignores-the-previous-term': /accepts an AppendEntries/,
   'truncates-on-every-append': /delayed AppendEntries .* although no entry conflicts/,
   'log-without-sync': /missing\*\* from its stable storage afterwards\. The same happens to n2 and n3/,
-  'accepts-a-wiped-member': /missing\*\* from its stable storage/,
+  'accepts-a-wiped-member': /n2 is \*\*wiped\*\*/,
   'applies-retries-twice': /the same request again/,
   'reads-before-its-no-op': /its `commitIndex` is still/,
   'trusts-one-peer': /still acts as leader/,

@@ -114,12 +114,19 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
 
 /** Describes what a server is doing or waiting for. */
 function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean): string {
-  const { id, status, role, membership, votes, commitIndex, progress } = server;
+  const { id, status, role, membership, votes, commitIndex, progress, exclusion } = server;
+  if (status === 'crashed' && server.isWiped === true) {
+    return 'Its disk was wiped, so it has also lost `currentTerm`, `votedFor` and the log.';
+  }
   if (status === 'crashed') {
     const survivors = 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log.';
     return `${survivors} The rest is volatile (Figure 2).`;
   }
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
+  if (exclusion !== undefined) {
+    const reason = exclusion === 'refused' ? 'so its peers refuse it' : 'and waits for its peers';
+    return `It was wiped, ${reason}. While there is a leader, \`replace n${id}\` repairs it.`;
+  }
 
   if (role === 'preCandidate') {
     return 'Before it increments its term, it asks the others whether it could win an election.';

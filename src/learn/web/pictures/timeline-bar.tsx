@@ -158,8 +158,10 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
         markers.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
       }
 
-      if (status === previousState.status) continue;
-      if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} crashes` });
+      const isWiped = server.isWiped === true && previousState.isWiped !== true;
+      if (status === previousState.status && !isWiped) continue;
+      const downText = isWiped ? 'is wiped' : 'crashes';
+      if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} ${downText}` });
       else if (status === 'frozen') markers.push({ atMs, icon: 'pause', text: `n${id} freezes` });
       else if (previousState.currentTerm > 0) markers.push({ atMs, icon: 'restart', text: `n${id} is running again` });
     }
