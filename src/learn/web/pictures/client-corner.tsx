@@ -2,11 +2,12 @@
 
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../../script/executor.ts';
+import { formatRequest } from '../../../sim/trace/trace-clients.ts';
 import { isSentForClient } from '../../../sim/trace/trace-messages.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import { PositionedGroup, Box } from '../common/glyphs.tsx';
 
-/** Draws the request whose sending or response is the latest client event up to `frame`. */
+/** Draws the latest attempt of the newest request up to `frame`, even if an older request has ended since. */
 export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
   const events = useMemo(
     () =>
@@ -16,11 +17,12 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
         .filter((each) => each.kind !== 'command'),
     [frame],
   );
-  const lastEvent = events.at(-1);
-  const request = events.find(({ id }) => id === lastEvent?.id);
+  const attempts = events.filter((each) => each.kind === 'request');
+  const newest = attempts.findLast(({ isRetry }) => !isRetry);
+  const request = attempts.findLast(({ step }) => formatRequest(step) === formatRequest(newest?.step ?? step));
   if (request === undefined) return undefined;
 
-  const response = lastEvent?.kind === 'response' ? lastEvent : undefined;
+  const response = events.filter((each) => each.kind === 'response').findLast(({ id }) => id === request.id);
   // The trace has only the responses of servers. The client may have timed out before the response was sent.
   const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
   const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
