@@ -43,6 +43,8 @@ export const ADVICE_WALKS: Readonly<Record<string, readonly string[]>> = {
   'no-fsync': ['crash n1; restart n1; power cut; restart all; Run; get x via n1; Run'],
   'a-wiped-disk': [
     'crash n1; restart n3; Run; Reset; wipe n2; restart n3; Run; restart n2; Reset; wipe n2; crash n1; restart n2; restart n3; Run',
+    'wipe n1; wipe n2; restart n1; restart n2; Run; restart n1; Run',
+    'wipe n2; wipe n3; crash n1; restart n2; restart n3; Run; Reset; wipe n2; crash n1; restart n2; restart n3; Run',
   ],
   'the-no-op-entry': [
     'set x 2 via n1; crash n1; Undo; Run; isolate n1; Run; get x via n2; Run',

@@ -84,6 +84,26 @@ describe('free play', () => {
     },
   );
 
+  test.each([
+    ...['crash n2', 'wipe n2', 'isolate n4', 'heal n1>n3', 'disk n1 healthy', 'load off'].map(
+      (each) => [each, true] as const,
+    ),
+    ...['restart n2', 'rejoin n4', 'release', 'hold vote from n1', 'load on', 'clock n1 fast'].map(
+      (each) => [each, false] as const,
+    ),
+  ])('after "%s" in the past, whether the future is kept is %s', async (command, isKept) => {
+    const player = await openPlayer('free');
+    player.setPlaying(false);
+    for (const move of ['wipe n2', 'isolate n4', 'hold vote from n5']) await player.runCommand(move);
+    const pastMs = player.view.nowMs;
+    await player.step(1);
+    await player.runCommand('freeze n5');
+
+    player.seek(pastMs);
+    await player.runCommand(command);
+    expect(player.saveRun()?.playthrough.commands.at(-1)?.text).toBe(isKept ? 'freeze n5' : command);
+  });
+
   test('keeps the outcome of the newest write when an older one times out', async () => {
     const player = await openPlayer('free');
     player.setPlaying(false);

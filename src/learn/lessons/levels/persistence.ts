@@ -62,6 +62,8 @@ run 1s`,
 # hint: Wipe n2 and crash n1. Then restart n2 and n3.
 # try: crash n1; restart n3 => leader n2; n2 has entry 2 of term 1 => n2 has \`x=1\`, so it refuses to vote for n3. Only n2 can win.
 # try: wipe n2; restart n3 => leader n1; n3 has entry 2 of term 1 => n1 still leads, and replicates \`x=1\` to n3.
+# near-miss: leader n1; not term 2; n1 lacks entry 2 of term 1 => The wiped servers forgot their terms too, so this is term 1 again. Leader Completeness is only about leaders of later terms. => Restart n1, so that another term begins.
+# near-miss: leader; not leader n1; not term 2 => The wiped servers forgot their terms too, so this is term 1 again. Leader Completeness is only about leaders of later terms. => Go back, and elect a server that has kept its disk.
 # near-miss: n3 has entry 2 of term 1; leader => n3 has received \`x=1\`, so electing it would lose nothing. => Go back, and keep the leader from reaching it.
 # near-miss: n1 crashed; n2 lacks entry 2 of term 1; n1 has entry 2 of term 1; not 2 copies of entry 2 of term 1 => Only n1 still has \`x=1\`, and it is down. The other two are a majority once both are running.
 # why: The majority that stored \`x=1\` and the majority that elected the new leader overlapped, but a wiped server had forgotten the entry. A server that has lost its disk must join as a new server, through a membership change.

@@ -16,7 +16,8 @@ import type { Scene } from './scene.ts';
 import { Toolbox } from './toolbox.tsx';
 
 /**
- * Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task.
+ * Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task,
+ * but neither its goal nor the feedback.
  */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { view, scene, diagram, solvedLessons } = props;
@@ -33,7 +34,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     // solved.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
-    } else if (!isDiagramShown && (notice !== '' || hintCount > 0) && feedbackRef.current !== null) {
+    } else if ((notice !== '' || hintCount > 0) && feedbackRef.current !== null) {
       scrollToShow(feedbackRef.current);
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
@@ -65,14 +66,14 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
             <Paragraphs texts={paragraphs} />
           </div>
         )}
-        {!isDiagramShown && isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}
+        {isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
-        {isDiagramShown && <DiagramSteps content={diagram} />}
         <div className="feedback" role="status" ref={feedbackRef}>
-          {!isDiagramShown && (
-            <Paragraphs texts={[hint && `**${hintLabel}:** ${hint}`, notice, outcome, forwardingNote]} />
-          )}
+          <Paragraphs
+            texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, forwardingNote])]}
+          />
         </div>
+        {isDiagramShown && <DiagramSteps content={diagram} />}
       </div>
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && !isDiagramShown && (

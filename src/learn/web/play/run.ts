@@ -7,10 +7,16 @@
 
 import { at } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
-import { type Action, isOmittedFromCommandLog, performAction } from '../../../script/action.ts';
+import {
+  type Action,
+  checkHaveGreeted,
+  formatAction,
+  isOmittedFromCommandLog,
+  performAction,
+} from '../../../script/action.ts';
 import { parseCommand } from '../../../script/commands.ts';
 import { Executor } from '../../../script/executor.ts';
-import { waitForNextLine } from '../../../script/script.ts';
+import { hasResponse, waitForNextLine } from '../../../script/script.ts';
 import { mutantRegistry } from '../../../sim/mutants/index.ts';
 import type { Trace } from '../../../sim/trace/trace.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
@@ -35,11 +41,11 @@ const EFFECT_MS_MAX = 10;
 const SLOW_EFFECT_MS_MAX = 100;
 const EFFECT_SLICE_MS = 0.5;
 
-/** Parses a command that changes the run. @throws OxideError for any other text */
+/** Parses a command that changes the run, or reads one server's state. @throws OxideError for any other text */
 export function parseStudentCommand(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
-  if (isOmittedFromCommandLog(parsed.action)) {
+  if (isOmittedFromCommandLog(parsed.action) && parsed.action.kind !== 'readLocally') {
     throw new OxideError(
       'bad_request',
       'Only commands that change the cluster are allowed here. Use the timeline to control time',
@@ -112,8 +118,46 @@ export class Run {
     await Promise.race([pendingResult, Promise.resolve()]).catch((error: unknown) => {
       if (error instanceof OxideError && error.code === 'bad_request') throw error;
     });
+    if (isOmittedFromCommandLog(action)) return { result: pendingResult };
     this.commands = [...this.commands, ...this.executor.time.commands().slice(-1)];
     return { result: pendingResult };
+  }
+
+  /**
+   * Works like {@link runCommand}, but refuses a move that would do nothing in silence. A replay must not refuse those.
+   *
+   * @param mustChange whether any move without effect is refused. The caller must then discard this run.
+   */
+  async makeMove(action: Action, mustChange: boolean): ReturnType<Run['runCommand']> {
+    const { cluster, time } = this.executor;
+    if (action.kind === 'timeout') {
+      checkHaveGreeted(action.node, this.executor, 'Let time run for a moment first');
+      const server = time
+        .trace()
+        .at(-1)
+        ?.servers.find(({ id }) => id === action.node);
+      if (server?.exclusion !== undefined) {
+        throw new OxideError('bad_request', `n${action.node} was wiped, so it starts no election`);
+      }
+    }
+    // A request to a node that does not exist would only time out, so the lookup refuses it.
+    if (action.kind === 'request' && action.via) cluster.node(action.via);
+    if (!mustChange || hasResponse(action)) return this.runCommand(action);
+
+    const before = this.#summarizeFaults();
+    const move = await this.runCommand(action);
+    if (this.#summarizeFaults() !== before) return move;
+    throw new OxideError('bad_request', `\`${formatAction(action)}\` changes nothing at this moment`);
+  }
+
+  /** Returns a text that changes with every fault and repair, and with the load. */
+  #summarizeFaults(): string {
+    const { cluster, time, workload } = this.executor;
+    const nodes = cluster
+      .view()
+      .nodes.map(({ state, hardware, isIsolated, group }) => [state, hardware, isIsolated, group]);
+    const { servers, pending } = time.trace().at(-1) ?? {};
+    return JSON.stringify([nodes, cluster.view().links, servers, pending, workload.rate, this.#cluster.holdRuleCount]);
   }
 
   /**

@@ -43,6 +43,13 @@ function listLevelCommands({ lesson }: Scene): readonly string[] {
   return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
 }
 
+/** Returns the keys that a level uses, and `x`, which the default requests use. Free play has its command line instead. */
+function listLevelKeys(scene: Scene): readonly string[] {
+  if (scene.kind !== 'level') return [];
+  const actions = [...scene.lesson.prelude, ...listLevelCommands(scene)].map(parseAction);
+  return [...new Set(['x', ...actions.flatMap((action) => (action.kind === 'request' ? action.request.key : []))])];
+}
+
 /** Returns the requests of a level that name no server. Their client finds the leader automatically, and retries. */
 function listRetriedRequests(scene: Scene): readonly string[] {
   return listLevelCommands(scene).filter((text) => parseAction(text).kind === 'request' && !/ via n\d$/.test(text));
@@ -79,7 +86,7 @@ export function listServerActions(
   server: ServerState,
   commandCount: number,
 ): readonly ToolAction[] {
-  const { id, status, role, membership } = server;
+  const { id, status, role, membership, exclusion } = server;
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
   const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
   const isUp = status !== 'crashed';
@@ -92,12 +99,12 @@ export function listServerActions(
     [isIsolated, 'Rejoin', 'x'],
     [isRunning, 'Freeze', 'z'],
     [status === 'frozen', 'Thaw', 'z'],
-    [isRunning && role !== 'leader', 'Timeout', 't'],
+    [isRunning && role !== 'leader' && exclusion === undefined, 'Timeout', 't'],
     [isRunning, 'Snapshot'],
     [membership === 'learner', 'Promote'],
     [membership !== 'none', 'Remove'],
     [scene.kind === 'level', 'Wipe'],
-    [scene.kind === 'level', 'Replace'],
+    [scene.kind === 'level' || exclusion !== undefined, 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
 
@@ -110,12 +117,14 @@ export function listServerActions(
     if (!listRetriedRequests(scene).includes(label)) return [{ label, command, key }];
     return listLevelCommands(scene).includes(command) ? [{ label: command, command, key }] : [];
   });
+  const localReads = listLevelKeys(scene).map((key) => `get ${key} on n${id}`);
 
   return [
     ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
     ),
     ...(isUp ? requests : []),
+    ...(isRunning ? localReads.map((command) => ({ label: command, command })) : []),
     ...hardwareFaults,
   ];
 }
