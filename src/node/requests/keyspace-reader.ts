@@ -26,6 +26,8 @@ export interface KeyspaceQuery {
   readonly lastWrittenExcept?: readonly string[];
   /** Requests one page of the keys that contain `filter`, beginning at `start`. */
   readonly list?: { readonly start: string; readonly filter: string };
+  /** How long the caller waits for a node in another thread. The default is short, because a frame may be waiting. */
+  readonly timeoutMs?: number;
 }
 
 export interface ValuePreview {
