@@ -18,6 +18,8 @@ import type { RunPlan } from './generate.ts';
 import type { RunState } from './run-state.ts';
 import { fail } from './violation.ts';
 
+/** Nodes that can elect a leader have usually done so after this many election timeouts. */
+export const ELECTION_IN_TIMEOUTS = 4;
 const KEY = 'operator';
 /** A step may take this many election timeouts, and this much time besides for requests that time out. */
 const STEP_LIMIT_IN_TIMEOUTS = 40;
@@ -84,6 +86,11 @@ export class Operator {
 
     const arrivalMs = scheduler.nowMs + 3 * this.#random.fraction() * this.#plan.electionMs;
     scheduler.network.delayUntil(id, this.#random.pick(this.members), arrivalMs);
+    this.addAsItIs(id);
+  }
+
+  /** Adds a voter with the disk and the options that it has. */
+  addAsItIs(id: NodeId): void {
     this.start([id]);
     this.wait(0.1);
 
@@ -126,8 +133,8 @@ export class Operator {
   }
 
   /** Requires that each member either returns the last acknowledged value, or does not answer the read. */
-  requireLastWrite(): void {
-    for (const id of this.members) {
+  requireLastWrite(ids: readonly NodeId[] = this.members): void {
+    for (const id of ids) {
       const reply = this.submit(id, { kind: 'query', query: { kind: 'get', key: KEY } });
       if (reply?.kind !== 'read' || reply.result.kind !== 'get') continue;
 
