@@ -36,6 +36,14 @@ async function expectReset(cluster: VirtualCluster, nodes: string): Promise<void
   }
 }
 
+async function wipeOneByOne(cluster: VirtualCluster): Promise<void> {
+  for (const node of cluster.nodes) {
+    await sleepFor(cluster.time, 500);
+    await node.wipe();
+    await node.restart();
+  }
+}
+
 async function freezeInJointPhase(cluster: VirtualCluster): Promise<void> {
   const isJoint = (): boolean => cluster.view().nodes.some(({ status }) => status?.raft.config.outgoing.length);
   while (!isJoint()) await sleepFor(cluster.time, 1);
@@ -134,6 +142,15 @@ describe('reset()', () => {
 
       await cluster.node(1).wipe();
       await expectReset(cluster, 'n2 voter, n3 voter, n4 voter');
+    }));
+
+  test('is not needed for a new store once every node was wiped, although the first of them were refused', () =>
+    runOnCluster(async (cluster) => {
+      for (let round = 0; round < 2; round++) {
+        await wipeOneByOne(cluster);
+        expect(await cluster.client().get('a')).toBeUndefined();
+        await cluster.client().set('a', '1');
+      }
     }));
 
   test('founds another cluster if most nodes of such a new cluster were wiped once more', () =>

@@ -327,8 +327,10 @@ describe('a request to compact the log', () => {
 
 describe('a data directory', () => {
   test('keeps the initial members, even if the node is restarted with a different list of voters', () => {
-    const { fs } = new SoloNode();
-    const restarted = new SoloNode({ fs, voters: [1] });
+    const solo = new SoloNode().completeHandshakes();
+    solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
+    solo.runTurns();
+    const restarted = new SoloNode({ fs: solo.fs, voters: [1] });
     expect(restarted.node.status().raft.config.voters).toEqual([1, 2, 3]);
     restarted.runTurns(10_000);
     expect(restarted.node.status().raft.role).toBe('preCandidate');

@@ -60,6 +60,7 @@ export class SoloNode {
       readonly voters?: readonly number[];
       /** The default is true, so that a test need not play every peer. */
       readonly isStoreNew?: boolean;
+      readonly memberAddressPolicy?: 'needed';
     } = {},
   ) {
     this.fs = options.fs ?? createDisk();
@@ -94,6 +95,7 @@ export class SoloNode {
       {
         id: 1,
         voters: options.voters ?? [1, 2, 3],
+        memberAddressPolicy: options.memberAddressPolicy ?? 'any',
         isStoreNew: options.isStoreNew ?? true,
         cluster: options.cluster ?? 'test',
         dataDirectoryId: options.dataDirectoryId ?? 'one',

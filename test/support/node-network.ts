@@ -277,6 +277,11 @@ export class NodeNetwork {
     this.#scheduler.wipe(id, false);
   }
 
+  /** Decides whether the next starts of an initial member have `--join`. */
+  setJoinOption(id: NodeId, hasOption: boolean): void {
+    this.#scheduler.node(id).joinedLater = hasOption;
+  }
+
   /**
    * Stops checking invariants. This is needed when a disk loses durable data, which the invariants assume never
    * happens.

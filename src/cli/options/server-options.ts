@@ -32,7 +32,7 @@ export const HISTORY_OPTION = new Option(
 
 export const FORGET_REFUSALS_OPTION = new Option(
   '--forget-refusals',
-  'Forget that a peer has refused a node for lost data. Use it for one start, and only if the refusal was false: otherwise acknowledged writes can be lost',
+  'Forget that a peer has refused a node for lost data. Use it for one start, and only if the refusal was false or you want an empty store: otherwise acknowledged writes can be lost',
 ).helpGroup(HEADINGS.storage);
 
 export const ELECTION_OPTION = new Option(

@@ -8,17 +8,26 @@
  * an existing store would not do that, because it has recorded the node's former directory.
  */
 
+import { StorageError } from '../../lib/errors.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
 import { majority } from '../../raft/quorum.ts';
 import type { Raft } from '../../raft/raft.ts';
+import { replaceFile } from '../../storage/files.ts';
+import type { FileSystem } from '../../storage/fs.ts';
 import type { Conditions } from '../conditions.ts';
 import type { NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
+import { formatNodeNames } from './handshake-text.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { PeerStore } from './peer-store.ts';
+
+/** This empty file records that an initial member was told to join before its first term. */
+const JOINED_FILE = 'joined';
+const JOINING_TEXT =
+  'has no data, and was started with --join, now or earlier, so it waits for a leader. Add it to the cluster, as "New disk" in the guide "Operate a store" says; or, to begin a new store, start it without --join on a new --data directory';
 
 /** A shorter wait is not logged, because nodes that are started together need about this long to meet. */
 const WAIT_NOTICE_MS = 1000;
@@ -38,11 +47,19 @@ const TURN_MS = 200;
 interface FirstStartContext extends EventSink {
   readonly options: Pick<
     NodeOptions,
-    'id' | 'addresses' | 'memberAddressPolicy' | 'isStoreNew' | 'shouldCampaignOnBootstrap' | 'soleVoterWaitMs'
+    | 'id'
+    | 'voters'
+    | 'directory'
+    | 'addresses'
+    | 'memberAddressPolicy'
+    | 'isStoreNew'
+    | 'shouldCampaignOnBootstrap'
+    | 'soleVoterWaitMs'
   >;
-  readonly raft: Pick<Raft, 'log' | 'term' | 'leader' | 'isOnlyVoter' | 'step'>;
-  readonly peerStore: Pick<PeerStore, 'initialMembers'>;
-  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isHandshakeComplete'>;
+  readonly fs: FileSystem;
+  readonly raft: Pick<Raft, 'log' | 'term' | 'leader' | 'isOnlyVoter' | 'isAbstaining' | 'step'>;
+  readonly peerStore: Pick<PeerStore, 'initialMembers' | 'keepOnly' | 'renew'>;
+  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isHandshakeComplete' | 'getHello' | 'rejections'>;
   readonly conditions: Conditions;
   readonly safetyHooks: Pick<SafetyHooks, 'listMembersToMeet'>;
   /** The time of the current turn. */
@@ -55,6 +72,8 @@ export class FirstStart {
   #membersToMeet: readonly NodeId[];
   /** The members that have recorded this node since its start, each with the directory that holds the record. */
   readonly #confirmations: Map<NodeId, string> = new Map();
+  /** Whether `--join` was added or dropped while this node was empty. Either way, it only follows a leader. */
+  readonly #hasJoinChanged: boolean;
   /** A member whose wait has ended a moment earlier asks only once, and would otherwise lose an election timeout. */
   #heldPreVote: Message | undefined;
   #noticeAtMs: number;
@@ -65,6 +84,7 @@ export class FirstStart {
   /** The node starts no election before this time (see {@link NodeOptions.soleVoterWaitMs}). */
   #soleVoterWaitUntilMs: number;
 
+  /** @throws StorageError if the node has no term yet, and its options name other initial members than before */
   constructor(node: FirstStartContext) {
     const { options, raft, safetyHooks, nowMs } = node;
     const { initialMembers } = node.peerStore;
@@ -72,6 +92,10 @@ export class FirstStart {
 
     // A node that repairs itself has an empty log too, but it has kept its term.
     const isLogEmpty = raft.log.last.index === 0;
+    this.#hasJoinChanged = isLogEmpty && reconcileOptions(node);
+    if (this.#hasJoinChanged) raft.step(nowMs, { kind: 'joining' });
+    if (this.#joiningText !== undefined) node.logEvent('notice', 'founding', JOINING_TEXT);
+
     const mustWait =
       isLogEmpty && raft.term === 0 && initialMembers.includes(options.id) && options.isStoreNew !== true;
     const otherMembers = initialMembers.filter((id) => id !== options.id);
@@ -82,7 +106,8 @@ export class FirstStart {
     this.#order = new FirstElectionOrder(options.id, orderedMembers, nowMs);
     this.#isBootstrapping = this.#order.isFirst;
 
-    const waitMs = isLogEmpty && raft.log.config.voters.length === 1 ? (options.soleVoterWaitMs ?? 0) : 0;
+    const mayFoundAlone = isLogEmpty && raft.log.config.voters.length === 1 && !this.#hasJoinChanged;
+    const waitMs = mayFoundAlone ? (options.soleVoterWaitMs ?? 0) : 0;
     this.#soleVoterWaitUntilMs = nowMs + waitMs;
     if (waitMs > 0) {
       const text = `is new and has no peers: in ${waitMs} ms it forms a store of its own, unless one of its former members contacts it`;
@@ -100,7 +125,26 @@ export class FirstStart {
 
   /** Whether this node waits for other initial members. */
   get isWaiting(): boolean {
-    return this.mayReplaceRecords && this.#membersToMeet.some((id) => !this.#confirmations.has(id));
+    return this.mayReplaceRecords && this.#listAwaitedIds().length > 0;
+  }
+
+  /**
+   * Whether this node has been a member from the beginning, and so would know of an earlier directory of another
+   * initial member. A node that was added again abstains until its log tells of that addition.
+   */
+  get isInitialMember(): boolean {
+    const { options, raft, peerStore } = this.#node;
+    if (this.mayReplaceRecords) return true;
+    const wasAdded = raft.isAbstaining || (raft.log.config.addedAtIndex.get(options.id) ?? 0) > 0;
+    return !wasAdded && peerStore.initialMembers.includes(options.id);
+  }
+
+  /** A member that was replaced cannot confirm this node. A member with data that does confirm it speaks for both. */
+  #listAwaitedIds(): readonly NodeId[] {
+    const { handshakes } = this.#node;
+    const ids = this.#membersToMeet.filter((id) => !this.#confirmations.has(id));
+    const isKnownToStore = [...this.#confirmations.keys()].some((id) => handshakes.getHello(id)?.isLogEmpty === false);
+    return isKnownToStore ? ids.filter((id) => (handshakes.getHello(id)?.addedAtIndex ?? 0) === 0) : ids;
   }
 
   /** The time at which the wait is logged. */
@@ -117,20 +161,28 @@ export class FirstStart {
 
   /** The sentence for the status. A node that is refused, or has met a restored member, has better advice already. */
   get problem(): string | undefined {
-    const text = this.#describeWait();
+    const text = this.#joiningText ?? this.#describeWait();
     return text === undefined ? undefined : `It ${text}`;
   }
 
-  #describeWait(): string | undefined {
-    const { options, conditions } = this.#node;
-    if (!this.isWaiting || conditions.has('rejected') || conditions.has('emptyStore')) return undefined;
+  get #joiningText(): string | undefined {
+    const { options, raft, handshakes } = this.#node;
+    const isJoining = this.#hasJoinChanged && raft.term === 0 && options.memberAddressPolicy === 'needed';
+    return isJoining && !handshakes.rejections.has('showsInStatus') ? JOINING_TEXT : undefined;
+  }
 
-    const awaitedIds = this.#membersToMeet.filter((id) => !this.#confirmations.has(id));
+  #describeWait(): string | undefined {
+    const { options, conditions, handshakes } = this.#node;
+    const hasBetterAdvice = this.#hasJoinChanged || conditions.has('rejected') || conditions.has('emptyStore');
+    if (!this.isWaiting || hasBetterAdvice) return undefined;
+
+    const awaitedIds = this.#listAwaitedIds();
     const names = awaitedIds.map((id) => {
       const address = options.addresses?.get(id);
       return address === undefined ? `n${id}` : `n${id} at ${address}`;
     });
-    const startRemedy = `Start ${names.length === 1 ? 'that node' : 'them'}`;
+    const haveAllAnswered = awaitedIds.every((id) => handshakes.getHello(id)?.isReceiverStranger === true);
+    const startRemedy = `${haveAllAnswered ? 'See the status of' : 'Start'} ${names.length === 1 ? 'that node' : 'them'}`;
     const lossRemedy =
       options.memberAddressPolicy === 'needed'
         ? 'start it with --join, as "New disk" in the guide "Operate a store" says'
@@ -153,16 +205,26 @@ export class FirstStart {
     if (this.#confirmations.get(from) !== hello.dataDirectoryId) this.#confirmations.delete(from);
     if (!this.#node.handshakes.isHandshakeComplete(from)) return;
 
-    // A node that was added again is a new member, and abstains until it has the log (raft/abstention.ts).
-    if (hello.isReceiverAdded) this.#membersToMeet = [];
+    if (hello.isReceiverAdded) this.#endWaitAsNewMember();
 
-    // A peer accepts non-members too, but it records the directory only of a member.
+    // A peer also accepts nodes whose directory it does not record.
     const isRecorded = hello.receiverMembershipIndex === 0 && hello.isReceiverStranger !== true;
     if (isRecorded) this.#confirmations.set(from, hello.dataDirectoryId);
 
     if (this.isWaiting || this.#loggedText === undefined) return;
     this.#loggedText = undefined;
     this.#node.logEvent('notice', 'founding', isRecorded ? 'has met all first members' : 'was added again');
+  }
+
+  /**
+   * A node that was added again is a new member, and abstains until it has the log (raft/abstention.ts). The store has
+   * begun without it, so the empty folders that it has met may all be stand-ins.
+   */
+  #endWaitAsNewMember(): void {
+    const { peerStore, handshakes } = this.#node;
+    peerStore.keepOnly(this.#membersToMeet.filter((id) => handshakes.getHello(id)?.isLogEmpty === false));
+    this.#membersToMeet = [];
+    peerStore.renew();
   }
 
   /** Drops a message that arrives during the wait. Only the last request for a pre-vote is kept for afterwards. */
@@ -221,6 +283,28 @@ export class FirstStart {
     this.#isBootstrapping = false;
     if (isNewCluster) raft.step(nowMs, { kind: 'campaign' });
   }
+}
+
+/**
+ * Compares the options of a node that has an empty log with the initial members that its first start has recorded.
+ * Returns whether one start has told the node to join, and another has not. The options do not simply win, because a
+ * `--join` that gets lost at a restart would then begin an empty store.
+ */
+function reconcileOptions({ options, fs, raft, peerStore }: FirstStartContext): boolean {
+  const { voters, directory } = options;
+  const { initialMembers } = peerStore;
+  if (initialMembers.length === 0) return voters.length > 0;
+
+  if (raft.term === 0 && voters.length === 0) replaceFile(fs, directory, JOINED_FILE, []);
+  if (fs.exists(`${directory}/${JOINED_FILE}`)) return true;
+
+  const recordedText = formatNodeNames(initialMembers);
+  const votersText = formatNodeNames(voters.toSorted((a, b) => a - b));
+  if (raft.term > 0 || votersText === recordedText) return false;
+
+  const problem = `its first start named the first members ${recordedText}, but this one names ${votersText}`;
+  const remedy = 'It holds no data: use a new --data directory, or the --peers of the first start';
+  throw new StorageError(`Cannot open data directory "${directory}": ${problem}. ${remedy}`);
 }
 
 /**

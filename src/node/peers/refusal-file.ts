@@ -25,8 +25,10 @@ export interface SavedRefusal extends Omit<EnvelopeOf<'rejection'>, 'kind' | 'ru
   readonly by: NodeId;
   /** The index at which the sender was added, as this node knew it. It is undefined if the sender was no member. */
   readonly senderAddedAtIndex?: LogIndex | undefined;
-  /** The part of the sender's hello on which the effect of the rejection depends. */
-  readonly hello: Pick<EnvelopeOf<'hello'>, 'addedAtIndex' | 'receiverMembershipIndex'>;
+  /** The part of the sender's hello on which the effect of the rejection depends. Older files name no directory. */
+  readonly hello: Pick<EnvelopeOf<'hello'>, 'addedAtIndex' | 'receiverMembershipIndex'> & {
+    readonly dataDirectoryId?: string | undefined;
+  };
 }
 
 const FILE_VALIDATOR: Validator<{ readonly refusals: readonly SavedRefusal[] }> = expectFields({
@@ -38,7 +40,11 @@ const FILE_VALIDATOR: Validator<{ readonly refusals: readonly SavedRefusal[] }> 
       configIndex: expectNatural(),
       lostVoters: expectList(expectNatural(1)),
       senderAddedAtIndex: allowMissing(expectNatural()),
-      hello: expectFields({ addedAtIndex: expectNatural(), receiverMembershipIndex: expectNatural() }),
+      hello: expectFields({
+        addedAtIndex: expectNatural(),
+        receiverMembershipIndex: expectNatural(),
+        dataDirectoryId: allowMissing(expectText()),
+      }),
     }),
   ),
 });

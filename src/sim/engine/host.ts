@@ -73,6 +73,8 @@ export type HostCall =
       readonly hasAllInput: boolean;
       /** Whether to fire the election timer at the beginning of this turn, regardless of its deadline. */
       readonly firesElectionTimer?: boolean;
+      /** If all nodes were wiped, those that have had an entry since. `NodeEnv.isErased` holds for all others. */
+      readonly refilledNodes?: readonly NodeId[];
       /** The peers that have connected or reconnected since the last turn. */
       readonly connectedPeers: readonly NodeId[];
       /** The peers that have refused a connection since the last turn. */

@@ -154,11 +154,16 @@ describe.each(STARTS)('$nodes that a member rejects for lost data', ({ hasSnapsh
     expect(cluster.leader?.runningNode.status().hasLostDirectory).toBe(true);
   });
 
-  test('serve again once that member is empty too', () => {
+  test('serve no keys if that member comes back empty, until they forget its refusal', () => {
     const cluster = startEmptyMajority(hasSnapshot);
     startAndSettle(cluster, 3);
     cluster.wipe(3);
     startAndSettle(cluster, 3);
+    for (const id of [1, 2]) expect(cluster.submitAndWait(id, WRITE)).toMatchObject(refusal);
+
+    for (const id of [1, 2]) cluster.crash(id);
+    for (const id of [1, 2]) forgetRefusals(cluster.host(id).fs, 'data');
+    for (const id of [1, 2]) startAndSettle(cluster, id);
     expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
   });
 });

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import type { EnvelopeOf } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { writeRefusals } from '../../../src/node/peers/refusal-file.ts';
 import { makeEntry } from '../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../src/raft/membership.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
@@ -45,6 +46,18 @@ function createRejection(solo: SoloNode, why: Rejection['why'], configIndex = 2)
   return { kind: 'rejection', why, reason: why, configIndex, runId: solo.node.runId, lostVoters: [] };
 }
 
+/** Lets n4 connect from an empty folder, which accepts n1. */
+function meetStandIn(solo: SoloNode): void {
+  solo.deliver(4, {
+    ...HELLO,
+    dataDirectoryId: 'empty',
+    addedAtIndex: 0,
+    isLogEmpty: true,
+    acceptedRunId: solo.node.runId,
+  });
+  solo.runTurns();
+}
+
 function observe(solo: SoloNode): { isRefused: boolean; votes: boolean } {
   solo.runTurns();
   solo.runTurns(60_000);
@@ -77,6 +90,17 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
       expect(observe(restart(start(), 3))).toEqual(REFUSED);
     });
 
+    test('holds if the peer comes back on an empty folder, and ends at the word of its own directory', () => {
+      const solo = start();
+      meetStandIn(solo);
+      expect(solo.node.status().problems.join()).toContain('--forget-refusals');
+      expect(observe(restart(solo, 3))).toEqual(REFUSED);
+
+      solo.node.onConnected(4);
+      solo.deliver(4, { ...HELLO, acceptedRunId: solo.node.runId });
+      expect(observe(solo)).toEqual(FREE);
+    });
+
     test.each<Step>([
       ['the peer has accepted the node', (solo) => solo.deliver(4, { ...HELLO, acceptedRunId: solo.node.runId })],
       ['the node has committed the removal of the peer', (solo) => appendConfig(solo, [1, 2, 3], [])],
@@ -94,6 +118,15 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
     ['a day passes', (solo) => solo.runTurns(86_400_000)],
     ['the peer reconnects', (solo) => solo.node.onConnected(4)],
     ['the peer ends', (solo) => solo.node.onRefused(4)],
+    ['an empty folder of the peer accepts the node', meetStandIn],
+    [
+      'an old copy of the peer accepts the node',
+      (solo) => {
+        const bootIds = [{ bootCount: 1, progressCounter: 0, runId: 6 }];
+        solo.node.onConnected(4);
+        solo.deliver(4, { ...HELLO, bootIds, acceptedRunId: solo.node.runId });
+      },
+    ],
     ['another peer accepts the node', (solo) => solo.deliver(3, createHello(3))],
     ['the removal of the peer is not committed', (solo) => appendConfig(solo, [1, 2, 3], [], false)],
     [
@@ -146,6 +179,10 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
             [4, 2],
           ],
         ),
+    ],
+    [
+      'the node sees that the peer was replaced, but not its removal',
+      (solo) => appendConfig(solo, [1, 2, 3, 4], [[4, 3]]),
     ],
     [
       'the node commits the removal of the peer, even if that runs on',
@@ -208,6 +245,19 @@ test.each([true, false])('a node whose directory a peer calls new votes only if 
   const solo = hasLog ? startFollower() : new SoloNode().completeHandshakes();
   solo.deliver(4, HELLO, createRejection(solo, 'wiped'));
   expect(observe(solo)).toEqual({ isRefused: true, votes: hasLog });
+});
+
+test('a saved refusal that names no directory ends only at the word of one that has data', () => {
+  const { fs } = startFollower();
+  const hello = { addedAtIndex: 4, receiverMembershipIndex: 0 };
+  writeRefusals(fs, 'data', [{ by: 5, why: 'oldCopy', reason: 'old', configIndex: 4, lostVoters: [], hello }]);
+  const solo = new SoloNode({ fs: fs.copy(), seed: 2 }).completeHandshakes();
+  const acceptance = { ...HELLO, acceptedRunId: solo.node.runId };
+
+  solo.deliver(5, { ...acceptance, addedAtIndex: 0, isLogEmpty: true });
+  expect(observe(solo)).toEqual(REFUSED);
+  solo.deliver(5, { ...acceptance, addedAtIndex: 4 });
+  expect(observe(solo)).toEqual(FREE);
 });
 
 test('the ignored rejection of a removed node stays ignored when its id is added again', () => {

@@ -159,8 +159,14 @@ test.each([
 
 test.each(['oldCopy', 'removed'] as const)('an acceptance ends a rejection unless it is a removal: %s', (why) => {
   const { rejections } = receive({ why });
-  rejections.onAcceptedBy(2);
+  rejections.onHello(2, HELLO, true, true);
   expect(rejections.has('blocksCampaign')).toBe(why === 'removed');
+});
+
+test.each(['trusted', 'rejected'] as const)('the acceptance of a rejected peer ends nothing, if it was %s', (state) => {
+  const { rejections } = receive({ why: 'wiped', state });
+  rejections.onHello(2, HELLO, false, true);
+  expect(rejections.wipedText).toBeDefined();
 });
 
 describe.each(['forgetBefore', 'forgetIfOutdated'] as const)('%s()', (method) => {
