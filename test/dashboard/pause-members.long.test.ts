@@ -6,8 +6,8 @@ import { until } from '../support/until.ts';
 import { PausedDemo } from './paused-demo.ts';
 
 /** Resolves when n1 leads a paused cluster of three nodes. */
-async function startDemo(leaseReads = false): Promise<PausedDemo> {
-  const demo = await PausedDemo.start({ nodes: 3, leaseReads });
+async function startDemo(leaseReads = false, mode: 'demo' | 'paperDemo' = 'demo'): Promise<PausedDemo> {
+  const demo = await PausedDemo.start({ nodes: 3, leaseReads }, mode);
   for (const command of ['resume', 'transfer n1', 'set a 1', 'run until equal']) await demo.run(command);
   return demo;
 }
@@ -88,6 +88,55 @@ test('a change is completed although its leader crashes with the only copy of C-
   await demo.awaitNext(/add n4/);
   for (const command of ['run until joint consensus', 'crash n1', 'resume']) await demo.run(command);
   expect(await response).toBe('n4 replaces n2 as a voter');
+  await expect
+    .poll(() => demo.listRows().join('\n'))
+    .toMatch(/n1 crashes[^]* wins term [^]*asks the leader again: promote n4, remove n2\n[^]*C-old,new/);
+});
+
+test('a change that the next leader completes from its log is not asked for again', async () => {
+  const demo = await startDemo();
+  const response = demo.run('replace n2');
+  await demo.awaitNext(/add n4/);
+  for (const command of ['run until joint consensus', 'step', 'crash n1', 'resume']) await demo.run(command);
+  expect(await response).toBe('n4 replaces n2 as a voter');
+  await expect.poll(() => demo.listRows().join('\n')).toContain('n2 is removed');
+  expect(demo.listRows().join('\n')).not.toContain('asks the leader again');
+});
+
+test('the removal of a node that could not be added has a row', async () => {
+  const demo = await startDemo();
+  const response = demo.cluster.addNode({ timeoutMs: 1000 });
+  await demo.awaitNext(/add n4/);
+  for (const command of ['isolate n4', 'resume']) await demo.run(command);
+  await expect(response).rejects.toThrow();
+  await expect.poll(() => demo.listRows()).toContain('n4 is being removed again, because its change has failed');
+});
+
+test.each(['remove n1', 'replace n1'])('"%s" first hands over, and a row says so', async (command) => {
+  const demo = await startDemo();
+  const response = demo.run(command);
+  await demo.awaitNext(/./);
+  await demo.run('run until joint consensus');
+  expect(demo.cluster.view().leader).not.toBe(1);
+  await expect.poll(() => demo.listRows().join('\n')).toMatch(/^n1 hands over first[^]*TimeoutNow/m);
+  await demo.run('resume');
+  expect(await response).toMatch(/n1 is removed|replaces n1/);
+});
+
+test.each(['remove n1', 'replace n1'])('under --paper, "%s" lets n1 lead until C-new is committed', async (command) => {
+  const demo = await startDemo(false, 'paperDemo');
+  const { term } = demo.cluster.view();
+  const response = demo.run(command);
+  await demo.awaitNext(/./);
+  await demo.run('run until joint consensus');
+  await demo.stepUntilNext(/C-new/);
+  await demo.run('step');
+  expect(demo.cluster.view()).toMatchObject({ leader: 1, term });
+
+  await demo.run('step');
+  await expect.poll(() => demo.listRows()).toContain('n1 steps down: no longer a member');
+  await demo.run('resume');
+  expect(await response).toMatch(/n1 is removed|replaces n1/);
 });
 
 test('the messages of a typed read are drawn and need no step, and those of other reads are not drawn', async () => {
@@ -105,7 +154,7 @@ test('the messages of a typed read are drawn and need no step, and those of othe
   await expect
     .poll(() => listReadRows().slice(earlierCount).join('\n'))
     .toMatch(/^n2>n1 ReadIndex\nn1>n2\S* Heartbeat\n[^]*lost n3>n1 Heartbeat reply/);
-  expect(listReadRows()).toContain('n1>n2 ReadIndex reply');
+  await expect.poll(listReadRows).toContain('n1>n2 ReadIndex reply');
 });
 
 /** Gives a command, and returns its response and the reasons for which it has waited so far. */
