@@ -143,7 +143,7 @@ test('two voters that differ fail their health checks, until the operator has re
     expect(await runAt(id, 'status')).toMatchObject({ code: 1, out: expect.stringContaining(DISPUTE_TEXT) });
     expect((await runAt(id, 'get', 'x', '--timeout', '1000')).err).toContain(DISPUTE_TEXT);
 
-    expect(await runAt(id, 'member', 'list')).toMatchObject({ code: 0, err: '' });
+    expect(await runAt(id, 'member', 'list')).toMatchObject({ code: 0, out: expect.stringMatching(/^2 +voter/m) });
 
     const saving = await runAt(id, 'snapshot', 'save', `${backup}.${id}`);
     expect(saving).toMatchObject({

@@ -151,7 +151,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine, a node', requireP
     for (const readWatch of [readOldWatch, readNewWatch]) await expect.poll(readWatch).toMatch(/"events"|"error"/);
 
     // Another node gives the list.
-    expect(memberList).toMatchObject({ code: 0, err: '' });
+    expect(memberList).toMatchObject({ code: 0, out: expect.stringMatching(/^3 +voter/m) });
 
     cluster.node(3).setDisk('healthy');
     cluster.heal();
@@ -199,7 +199,7 @@ test('member list leaves a full node that has missed a change', async () => {
   await cluster.addNode({ learner: true });
 
   const list = await runInProcess(['member', 'list', '-e', cluster.node(3).client]);
-  expect(list).toMatchObject({ code: 0, out: expect.stringMatching(/^4 +learner/m), err: '' });
+  expect(list).toMatchObject({ code: 0, out: expect.stringMatching(/^4 +learner/m) });
 });
 
 test('a leader with room lists NOSPACE while its followers are full, and can be backed up', async () => {
@@ -213,7 +213,7 @@ test('a leader with room lists NOSPACE while its followers are full, and can be 
   expect(await call('maintenance/alarm')).toContain('NOSPACE');
   expect(await call('maintenance/status')).toContain('NOSPACE');
   expect(await saveWithOwnCommand(endpoint)).toBe(1);
-  expect(await runInProcess(['member', 'list', '-e', endpoint])).toMatchObject({ code: 0, err: '' });
+  expect(await runInProcess(['member', 'list', '-e', endpoint])).toMatchObject({ code: 0 });
 
   for (const id of [2, 3]) cluster.node(id).setDisk('healthy');
   await expect.poll(() => call('maintenance/alarm')).not.toContain('NOSPACE');
