@@ -258,9 +258,10 @@ describe('after a loss of files', requireLinux('bash'), () => {
     await loseLog(join(folder, 'oxide-kv-data/node-1'), readBlock('serve'));
 
     await runWithServers(readBlock('serve'));
-    const remedy = 'with "oxide-kv member remove 1" and "oxide-kv member add 1"';
-    await expect.poll(() => run('status')).toMatchObject({ code: 0, out: expect.stringContaining(remedy) });
-    for (const action of ['remove', 'add']) expect(await run('member', action, '1')).toMatchObject({ code: 0 });
+    const remedy = /with "oxide-kv (member remove 1 -e \S+)" and "oxide-kv (member add 1 -e \S+)"/;
+    await expect.poll(() => run('status')).toMatchObject({ code: 0, out: expect.stringMatching(remedy) });
+    const [, ...commands] = remedy.exec((await run('status')).out) ?? expect.unreachable();
+    for (const command of commands) expect(await runInProcess(command.split(' '))).toMatchObject({ code: 0 });
     expect(await run('status', '--wait', '10m')).toMatchObject({ code: 0 });
     expect((await run('member', 'list')).out).toMatch(/^1 +voter/m);
     expect(await readData(storeAddress)).toEqual(data);

@@ -96,7 +96,7 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   );
   await writeKeys('e');
   const status = await runCli(['status', '-e', endpoints.join()]);
-  expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);
+  expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2 -e \S+"/);
   expect(await client.getText('b7')).toBe('b');
   await client.close();
 

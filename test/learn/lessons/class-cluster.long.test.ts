@@ -1,7 +1,7 @@
 /** Runs the exercise "The class is the cluster" from its text. Each laptop is a loopback address. */
 
 import { randomInt } from 'node:crypto';
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { EXIT } from '../../../src/cli/failure.ts';
@@ -125,6 +125,23 @@ test('a class checks its network, corrects its mistakes, closes lids, and grows'
   await lateNode.stop('SIGINT');
   const writeWithThree = await runInProcess([...readCommand('write', 0, 5), '--timeout', '1000']);
   expect([EXIT.unavailable, EXIT.unknown]).toContain(writeWithThree.code);
+});
+
+test('a laptop that has lost its folder returns by the commands that it prints', requireLinux(), async () => {
+  const folder = temporaryDirectory();
+  const startNode = (laptop: number): CliProcess => startOn(folder, laptop, readCommand('board', 0, laptop));
+  const nodes = LAPTOPS.map(startNode);
+  await writeKey(3);
+  await at(nodes, 2).stop('SIGINT');
+  rmSync(join(folder, 'laptop-3', 'round1'), { recursive: true });
+
+  const advice = /"oxide-kv (member remove 3 -e [^"]+)" and "oxide-kv (member add [^"]+)"/;
+  const [, ...commands] = await startNode(3).waitForOutput(advice);
+  for (const command of commands) {
+    await expect.poll(() => runInProcess(command.split(' ')), POLL).toMatchObject({ code: 0 });
+  }
+  expect(await runInProcess(readCommand('add', 1, 3))).toMatchObject({ code: 0 });
+  await expectKey(3, 3);
 });
 
 test('the fallback runs five nodes on one machine', async () => {
