@@ -13,6 +13,13 @@ export function isShardState(key: string): boolean {
   return isReservedKey(key) && !key.startsWith(PAUSE_PREFIX) && !key.startsWith(LOCK_QUEUE_PREFIX);
 }
 
+/** Without its marker, a rescued shard would pass for the whole store, and the other shards would refuse it. */
+export function createLostMarkerError(markerCount: number, shardCount: number): CommandError {
+  const problem = `the file has the keys of only ${markerCount} of ${shardCount} shards`;
+  const remedy = "to rescue that shard, add --rescue; to copy its keys into another store, add --prefix ''";
+  return new CommandError('bad_request', `Cannot import, nothing was set: ${problem}; ${remedy}`);
+}
+
 /** Other keys would be mixed with those of the shard, and most of them would then be on the wrong one. */
 export async function rejectFilledStore(client: ClusterClient): Promise<void> {
   if ((await client.scan('', { limit: 1 })).length === 0) return;

@@ -25,9 +25,16 @@ export async function fetchShardText(
   if (result.kind !== 'page') throw createRejectionError(result);
 
   const [shardList = ''] = result.keyValues.map(({ value }) => toLatin1(value));
-  // The list is empty if the clusters have never agreed on it, for example because another one already had keys.
-  if (!/^\d+(?: \d+)+$/.test(shardList)) return undefined;
-  return `${cluster.endpoint ?? 'The cluster'} is one of ${shardList.split(' ').length} shards`;
+  const shardCount = countShards(shardList);
+  return shardCount > 1 ? `${cluster.endpoint ?? 'The cluster'} is one of ${shardCount} shards` : undefined;
+}
+
+/**
+ * Counts the shards in the value of a marker. The list is empty if the clusters have never agreed on it, for example
+ * because another one already had keys.
+ */
+export function countShards(shardList: string): number {
+  return /^\d+(?: \d+)*$/.test(shardList) ? shardList.split(' ').length : 0;
 }
 
 /** @param shardText the result of {@link fetchShardText} */

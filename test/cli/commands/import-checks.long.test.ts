@@ -215,6 +215,20 @@ describe('--rescue', () => {
     expect(await client.scan('')).toHaveLength(1);
   });
 
+  test('is asked for if the keys of one shard would pass for a whole store', async () => {
+    const endpoint = await startStore(1);
+    const result = await runImport(endpoint, lines);
+    expect(result).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/only 1 of 2 shards.* --rescue.* --prefix ''/),
+    });
+    await using client = await connect(endpoint);
+    expect(await client.scan('')).toEqual([]);
+
+    expect(await runImport(endpoint, lines, '--prefix', '')).toMatchObject({ code: 0 });
+    expect(await runImport(endpoint, lines + formatLine('\0shard\u00008', '7 8'))).toMatchObject({ code: 0 });
+  });
+
   test('takes neither several clusters nor a prefix', async () => {
     expect(await runImport(TWO_SHARDS, lines, '--rescue')).toMatchObject({ code: 64 });
     expect(await runImport(ONE_CLUSTER, lines, '--rescue', '--prefix', 'a')).toMatchObject({ code: 64 });
