@@ -150,6 +150,7 @@ describe('reset()', () => {
         await wipeOneByOne(cluster);
         expect(await cluster.client().get('a')).toBeUndefined();
         await cluster.client().set('a', '1');
+        for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe('1');
       }
     }));
 

@@ -183,6 +183,20 @@ test('a new cluster needs only a majority from its start on, but a wiped node wa
   expect(await cluster.client({ node: 1 }).getText('k')).toBe('v');
 });
 
+test('nodes that were refused take part in a new store once all nodes are wiped', async () => {
+  const cluster = await startCluster({ nodes: 3 });
+  await cluster.client().set('k', 'v');
+  for (const node of cluster.nodes) {
+    await node.wipe();
+    await node.restart();
+    const isRefused = (): boolean => cluster.view().nodes[node.id - 1]?.status?.local.isRefused === true;
+    if (node.id < 3) await until('the wiped node is refused', isRefused);
+  }
+
+  await cluster.client().set('k', 'new');
+  for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('k')).toBe('new');
+});
+
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
   const getCluster = sharedCluster();
 

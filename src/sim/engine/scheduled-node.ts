@@ -57,8 +57,8 @@ export class ScheduledNode {
   joinedLater = false;
   /** Whether the node has lost the directory with which the run began. */
   wasWiped = false;
-  /** Whether the node has had no entry since it was last wiped. */
-  isEmptied = false;
+  /** Whether the node has had no entry since it was created or last wiped. */
+  isEmpty = true;
   readonly clock: NodeClock = new NodeClock();
   /** The boot id, which counts the node's starts. */
   bootId = 0;

@@ -5,7 +5,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { forgetRefusals } from '../../../src/node/peers/refusal-file.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
-import { SoloNode } from '../solo.ts';
+import { SoloNode, createHello } from '../solo.ts';
 import { listProblems } from './restored-cluster.ts';
 
 const WRITE = createWriteRequest(createPut('k', 'v'));
@@ -82,6 +82,19 @@ describe('a refused node without data', () => {
     network.start(1);
     expect(network.submitAndWait(network.runUntilElected().id, { kind: 'ready' }).kind).toBe('ok');
   });
+});
+
+test('a node without data confirms its peers as soon as its refusal is taken back', () => {
+  const solo = new SoloNode({ isStoreNew: false });
+  const { runId } = solo.node;
+  solo.deliver(2, { ...createHello(2), acceptedRunId: 0 });
+  solo.deliver(2, { kind: 'rejection', why: 'wiped', reason: 'wiped', configIndex: 0, runId, lostVoters: [] });
+  const findLastHello = () => solo.runTurns().findLast(({ to, envelope }) => to === 3 && envelope.kind === 'hello');
+
+  solo.deliver(3, { ...createHello(3), isConfirmed: false });
+  expect(findLastHello()?.envelope).toHaveProperty('isReceiverStranger');
+  solo.deliver(2, createHello(2));
+  expect(Object.keys(findLastHello()?.envelope ?? {}).filter((name) => /kind|Stranger/.test(name))).toEqual(['kind']);
 });
 
 describe('an empty folder leaves no trace', () => {
