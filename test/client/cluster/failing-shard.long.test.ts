@@ -55,7 +55,7 @@ test('a full shard that cannot finish a transaction is named, with the remedy', 
   for (const call of [() => remote.scan('key/'), () => remote.clear('key/')]) {
     const message = await call().then(String, String);
     expect(message).toContain(`The shard at ${node.client} is full`);
-    expect(message).toContain('and then again with all shards');
+    expect(message).toMatch(/`oxide-kv del`.* and then again with all shards/);
     expect(message).not.toContain('still work');
   }
   await expect(local.scan('key/')).rejects.toThrow(`Shard ${i + 1} of 2 is full`);
