@@ -126,6 +126,29 @@ test('a change of members that follows an election at once does not take its pla
   expect((await play(5000, 'remove n1'))?.text).toMatch(/^n1 was removed\. n2 still leads/);
 });
 
+test('a hand-over by a leader that has just won is timed by itself', async () => {
+  const { outcomes, give, play } = await start({ nodes: 5, timeoutOrder: [1, 2] });
+  expect((await play('crash n1'))?.text).toMatch(/^Leader n1 crashed\. n2 took over/);
+  await give(1000, 'replace n2');
+  for (let round = 0; round < 100; round++) await give(20);
+  expect(outcomes.current?.text).toMatch(/^Leader n2 was removed.*\. n\d took over in (under 0\.1|0\.[12]) s/);
+});
+
+test.each([
+  [[1], 'Wiped nodes wait for n1, which was removed.'],
+  [[1, 2], 'Wiped nodes wait for n1 and n2, which were removed.'],
+  [[1, 2, 3], 'Wiped nodes wait for the first members, which were removed.'],
+])('after the first members %j were replaced, wiping all nodes leaves only a new demo', async (ids, reason) => {
+  const { give, play } = await start();
+  for (const id of ids) await play(5000, `replace n${id}`);
+  const names = [1, 2, 3].map((id) => `n${id + ids.length}`);
+  await give(5000);
+  await play(...names.map((name) => `wipe ${name}`));
+  expect((await play('restart all'))?.text).toBe(
+    `All 3 nodes restarted. There is no leader. ${reason} Only a new demo helps.`,
+  );
+});
+
 test('wiped nodes that wait for a removed member are said to', async () => {
   const { play } = await start({ nodes: 4 });
   await play('remove n4');
