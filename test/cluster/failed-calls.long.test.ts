@@ -36,8 +36,8 @@ async function expectReset(cluster: VirtualCluster, nodes: string): Promise<void
   }
 }
 
-async function wipeOneByOne(cluster: VirtualCluster): Promise<void> {
-  for (const node of cluster.nodes) {
+async function wipeOneByOne(cluster: VirtualCluster, nodes: VirtualCluster['nodes']): Promise<void> {
+  for (const node of nodes) {
     await sleepFor(cluster.time, 500);
     await node.wipe();
     await node.restart();
@@ -146,8 +146,8 @@ describe('reset()', () => {
 
   test('is not needed for a new store once every node was wiped, although the first of them were refused', () =>
     runOnCluster(async (cluster) => {
-      for (let round = 0; round < 2; round++) {
-        await wipeOneByOne(cluster);
+      for (const nodes of [cluster.nodes, cluster.nodes.toReversed()]) {
+        await wipeOneByOne(cluster, nodes);
         expect(await cluster.client().get('a')).toBeUndefined();
         await cluster.client().set('a', '1');
         for (const { id } of cluster.nodes) expect(await cluster.client({ node: id }).getText('a')).toBe('1');

@@ -59,7 +59,10 @@ interface FirstStartContext extends EventSink {
   readonly fs: FileSystem;
   readonly raft: Pick<Raft, 'log' | 'term' | 'leader' | 'isOnlyVoter' | 'isAbstaining' | 'step'>;
   readonly peerStore: Pick<PeerStore, 'initialMembers' | 'keepOnly' | 'renew'>;
-  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isHandshakeComplete' | 'getHello' | 'rejections'>;
+  readonly handshakes: Pick<
+    Handshakes,
+    'handshakenPeers' | 'isHandshakeComplete' | 'getHello' | 'rejections' | 'askAgain'
+  >;
   readonly conditions: Conditions;
   readonly safetyHooks: Pick<SafetyHooks, 'listMembersToMeet'>;
   /** The time of the current turn. */
@@ -210,6 +213,10 @@ export class FirstStart {
     // A peer also accepts nodes whose directory it does not record.
     const isRecorded = hello.receiverMembershipIndex === 0 && hello.isReceiverStranger !== true;
     if (isRecorded) this.#confirmations.set(from, hello.dataDirectoryId);
+
+    // An empty member takes its confirmation back when it is refused. But this hello may be a late one.
+    const isWithheld = hello.isLogEmpty && hello.isReceiverStranger === true;
+    if (isWithheld && this.#confirmations.delete(from)) this.#node.handshakes.askAgain(from);
 
     if (this.isWaiting || this.#loggedText === undefined) return;
     this.#loggedText = undefined;

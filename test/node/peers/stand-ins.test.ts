@@ -82,6 +82,20 @@ describe('a refused node without data', () => {
     network.start(1);
     expect(network.submitAndWait(network.runUntilElected().id, { kind: 'ready' }).kind).toBe('ok');
   });
+
+  test('takes back the confirmation that it has given to an empty node before', () => {
+    const network = startStore(5);
+    for (const { id } of network.hosts) network.crash(id);
+    for (const id of [1, 2, 3, 4]) startOnEmptyFolder(network, id);
+    for (const id of [2, 3, 4]) network.link(5, id, { isCut: true });
+    restart(network, 5);
+    expect(listProblems(network, 1)).toContain('refused by n5');
+
+    network.crash(5);
+    network.heal();
+    startOnEmptyFolder(network, 5);
+    expectNoTerm(network, [1, 2, 3, 4, 5]);
+  });
 });
 
 test('a node without data confirms its peers as soon as its refusal is taken back', () => {
