@@ -129,6 +129,18 @@ describe('an empty folder leaves no trace', () => {
     expectHealth(network);
   });
 
+  test('in the leader that has just added that learner, in whatever order their hellos have arrived', () => {
+    for (let seed = 1; seed <= 6; seed++) {
+      const network = new NodeNetwork({ nodes: 1, seed });
+      network.submitAndWait(network.runUntilElected().id, WRITE);
+      network.link(1, 2, { jitterMs: 20 });
+      change(network, 'addLearner', network.join());
+      startOnEmptyFolder(network, 2);
+      giveDirectoryBack(network, 2);
+      expectHealth(network);
+    }
+  });
+
   test('in a node that has waited beside it, and is added again', () => {
     const network = startStore(5);
     for (const id of [1, 2]) startOnEmptyFolder(network, id);
