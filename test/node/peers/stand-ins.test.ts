@@ -105,7 +105,7 @@ test('a node without data confirms its peers as soon as its refusal is taken bac
   solo.deliver(2, { kind: 'rejection', why: 'wiped', reason: 'wiped', configIndex: 0, runId, lostVoters: [] });
   const findLastHello = () => solo.runTurns().findLast(({ to, envelope }) => to === 3 && envelope.kind === 'hello');
 
-  solo.deliver(3, { ...createHello(3), isConfirmed: false });
+  solo.deliver(3, { ...createHello(3), isLogEmpty: true, isConfirmed: false });
   expect(findLastHello()?.envelope).toHaveProperty('isReceiverStranger');
   solo.deliver(2, createHello(2));
   expect(Object.keys(findLastHello()?.envelope ?? {}).filter((name) => /kind|Stranger/.test(name))).toEqual(['kind']);
