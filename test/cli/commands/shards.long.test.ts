@@ -132,7 +132,7 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
     // When the target is a single cluster, the import also restores the key that records the outcome of transaction t1.
     // The transaction therefore cannot run a second time there.
-    expect((await runCommand(['import', file, '--json'], c)).out).toBe(
+    expect((await runCommand(['import', file, '--prefix', '', '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
   });

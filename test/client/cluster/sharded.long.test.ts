@@ -189,7 +189,7 @@ describe('sharded()', () => {
     const change = store.watch('job')[Symbol.asyncIterator]().next();
     const locked = store.lock('job', () => 'done');
     for (const subject of ['The lock "job"', 'The search for unfinished transactions']) {
-      const warning = expect.stringMatching(`^${subject} keeps waiting .* and delete it$`);
+      const warning = expect.stringMatching(`^${subject} keeps waiting .* delete it with .*oxide-kv del`);
       await expect.poll(() => emitWarning.mock.calls).toContainEqual([warning]);
     }
 
