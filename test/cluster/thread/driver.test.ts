@@ -24,6 +24,7 @@ test('a node that always has work gets one turn per event loop iteration, even a
       driver.wake();
     },
     stop: () => undefined,
+    recordAwake: () => undefined,
     // On a busy machine, the test lasts long enough for a report.
     takeEvents: () => [],
     localStatus: () => ({}),
@@ -68,6 +69,7 @@ test(
       raftDeadlineMs: Infinity,
       turn: () => undefined,
       stop: () => undefined,
+      recordAwake: () => undefined,
       localStatus: () => ({}),
       takeEvents: () => {
         checkCount += 1;
