@@ -1,8 +1,8 @@
 /**
  * Repeatedly injects faults into a store while clients use it, until the time is up. There are two checks:
  *
- * 1. Some writers each use their own keys, and record the outcome of every write in a ledger. After every fault, the data
- *    of every node is compared with that ledger.
+ * 1. Some writers each use their own keys, and record the outcome of every write in a ledger. After every fault, the
+ *    data of every node is compared with that ledger.
  * 2. Other clients share their keys, and their history is checked for linearizability.
  */
 

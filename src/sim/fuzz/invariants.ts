@@ -36,7 +36,8 @@ interface TrackedNode {
    * Whether the checker counts the node as having all committed entries, regardless of its observed log. There are two
    * cases:
    *
-   * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more entries than were observed.
+   * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more entries than were
+   *   observed.
    * - The disk may have lost entries. The node then abstains from voting, so it cannot help to elect a candidate that
    *   lacks those entries. The flag stays set until the node has received the entries again and made them durable,
    *   because it would abstain again after an earlier crash.

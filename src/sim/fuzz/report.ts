@@ -14,8 +14,8 @@ import { InvariantViolation } from './violation.ts';
  * - `core` runs only the Raft state machine (the core) of each node, on a model of a disk.
  * - `log` runs the cores with the real write-ahead log.
  * - `full` runs complete nodes.
- * - `membership`, `disk`, `lease` and `damage` run complete nodes, with a focus on membership changes, disk faults, lease
- *   reads and log corruption.
+ * - `membership`, `disk`, `lease` and `damage` run complete nodes, with a focus on membership changes, disk faults,
+ *   lease reads and log corruption.
  * - `paper-core` (cores) and `paper` (complete nodes) run Raft as in the paper and the lessons, without pre-vote,
  *   check-quorum and leader stickiness.
  * - `steady` runs complete nodes with their default settings and without failures, and checks that they stay available.
