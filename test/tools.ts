@@ -15,8 +15,6 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['members', () => import('./live/members.ts')],
   ['shards', () => import('./live/shards.ts')],
   ['programs', () => import('./live/programs.ts')],
-  ['check-node-versions', () => import('./support/check-node-versions.ts')],
-  ['sim-node-versions', () => import('./bench/sim-node-versions.ts')],
 ]);
 
 // The name is removed from the arguments, so that the tool sees only its own options.

@@ -5,8 +5,7 @@ import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { build } from 'rolldown';
-import { beforeAll, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
@@ -15,7 +14,7 @@ import { type Load, LoadRunner } from './load-runner.ts';
 import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-const BUNDLE = join(ROOT, 'dist/test/bench/bundle.js');
+const BENCH = join(ROOT, 'test/bench/bench.ts');
 
 function listProcesses(): string {
   return execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' });
@@ -25,7 +24,7 @@ function listProcesses(): string {
 async function startBench(options: string, env = process.env) {
   const data = temporaryDirectory();
   const port = await findFreePorts(2 * PORT_COUNT);
-  const args = [BUNDLE, `--data=${data}`, `--port=${port}`, '--rest=0', ...options.split(' ')];
+  const args = [BENCH, `--data=${data}`, `--port=${port}`, '--rest=0', ...options.split(' ')];
   const child = spawn(process.execPath, args, { cwd: ROOT, env });
   onTestFinished(() => void child.kill());
   const output = { stdout: '', stderr: '' };
@@ -33,11 +32,6 @@ async function startBench(options: string, env = process.env) {
   child.stderr.on('data', (chunk: Buffer) => (output.stderr += chunk.toString()));
   return { child, data, output, exitCode: once(child, 'close').then(() => child.exitCode) };
 }
-
-// `npm run bench` would compile the sources again, and so replace files that other tests are loading.
-beforeAll(async () => {
-  await build({ input: join(ROOT, 'test/bench/bench.ts'), platform: 'node', output: { file: BUNDLE } });
-});
 
 test(
   'the benchmark has a figure in every row, for etcd and for an engine',

@@ -90,8 +90,7 @@ interface Entry extends Contestant {
   readonly cluster: StoreCluster;
 }
 
-/** The root of this clone, as seen from the compiled file in .tools/test/bench. */
-const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
+const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 /** The time limit of a measurement. Filling a store may take three times as long. */
 const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6, settings.scale);
 const MISSED_KEYS = 60_000;

@@ -5,13 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/**
- * The build does not copy the solutions to `.tools/`, so they are always read from the source tree. The compiled
- * version of this module is one directory deeper, and needs an extra `../`.
- */
-const SOLUTIONS_FOLDER = fileURLToPath(
-  new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../test/lab/solutions`, import.meta.url),
-);
+const SOLUTIONS_FOLDER = fileURLToPath(new URL('solutions', import.meta.url));
 
 /** A text that occurs exactly once in a solution, and its replacement. The amount of white space does not matter. */
 export type Edit = readonly [text: string, replacement: string];
