@@ -21,7 +21,7 @@ test('TypeScript 5.6 compiles against the package without skipLibCheck', { ...DE
   for (const kind of ['mts', 'cts']) writeFileSync(join(folder, `program.${kind}`), program);
   const tsc = join(installPackage('typescript', '5.6'), 'bin', 'tsc');
   const flags = '--noEmit --strict --module nodenext --target es2022 --types node --pretty false';
-  const args = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '20'), '..')];
+  const args = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '26'), '..')];
   const { status, stdout, stderr } = spawnSync(process.execPath, [...args, 'program.mts', 'program.cts'], {
     cwd: folder,
     encoding: 'utf8',

@@ -10,7 +10,7 @@ import { afterAll, expect, onTestFinished, test, describe } from 'vitest';
 import { ERROR_CODES } from '../src/lib/errors.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { startCluster } from './cluster/support.ts';
-import { installNode, installPackage } from './support/npm-packages.ts';
+import { installPackage } from './support/npm-packages.ts';
 import { findFreePorts } from './support/ports.ts';
 import {
   ROOT,
@@ -115,8 +115,7 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
 });
 
 test(
-  'the global setup for node:test starts one cluster for all test files on Node.js 24',
-  { ...DEEP, timeout: 300_000 },
+  'the global setup for node:test starts one cluster for all test files',
   async () => {
     const code = `
     import { test } from 'node:test';
@@ -129,7 +128,7 @@ test(
   `;
     writeFileSync(join(folder, 'shared.mjs'), code);
     const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-    expect(await runAndReadOutput(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
+    expect(await runAndReadOutput(args, folder)).toMatch(/^# pass 1$/m);
   },
 );
 

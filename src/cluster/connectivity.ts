@@ -63,9 +63,9 @@ export class ReachabilityMonitor {
    */
   #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     const ids = new Set(unreachable.map(({ id }) => id));
-    for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);
+    for (const id of ids) this.#unreachableSinceMs.getOrInsert(id, nowMs);
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
-    const reconnectedPeers = [...this.#reportedPeers].filter((id) => !ids.has(id));
+    const reconnectedPeers = [...this.#reportedPeers.difference(ids)];
     for (const id of reconnectedPeers) this.#reportedPeers.delete(id);
     return reconnectedPeers.map((node) => ({ node, text: 'is reachable' }));
   }

@@ -86,7 +86,7 @@ export class IdMap<Id extends number | bigint, T> {
   }
 
   #toKey(id: Id): string {
-    // The prefix is needed because older versions of V8 hash a string of digits without the seed, too.
+    // Without the prefix, V8 would take the digits for an array index, whose hash has a seed only in some builds.
     if (id !== this.#lastId) this.#lastKey = `#${id}`;
     this.#lastId = id;
     return this.#lastKey;

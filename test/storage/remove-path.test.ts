@@ -25,11 +25,9 @@ function publishMocks(): void {
   });
 }
 
-test('a tree is removed even if rmSync() does nothing, as in some versions of Node.js for Windows', () => {
+test('a tree with a read-only file is removed, and need not exist', () => {
   const tree = createTree();
   fs.writeFileSync(join(tree, 'read-only'), '', { mode: 0o444 });
-  vi.spyOn(fs, 'rmSync').mockReturnValue();
-  publishMocks();
 
   removePath(tree);
   expect(fs.existsSync(tree)).toBe(false);

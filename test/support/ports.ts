@@ -31,7 +31,7 @@ export async function findFreePorts(count: number): Promise<number> {
 
 /**
  * Returns a number that no other process has, by listening on a port of that number until this process ends.
- * `VITEST_POOL_ID` would not do: after a group of files has run alone, Vitest 4.1 gives two workers the same id.
+ * `VITEST_POOL_ID` would not do: after a group of files has run alone, Vitest may give two workers the same id.
  */
 async function claimWorker(): Promise<number> {
   for (let worker = 0; worker < WORKER_COUNT; worker++) {

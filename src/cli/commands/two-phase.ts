@@ -111,15 +111,14 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     writesBeforeCrash = Infinity,
   ): Promise<T | undefined> {
     let remainingWrites = writesBeforeCrash;
-    let signalCrash: ((nothing: undefined) => void) | undefined;
-    const crashed = new Promise<undefined>((resolve) => (signalCrash = resolve));
+    const { promise: crashed, resolve: signalCrash } = Promise.withResolvers<undefined>();
     const connections = this.#clients.map((client): StoreConnection => ({
       query: (query) => client.query(query),
       executeOperation: (operation) => {
         remainingWrites -= 1;
         if (remainingWrites >= 0) return client.executeOperation(operation);
         // A crashed client never hears of its write again, and so never cleans up.
-        signalCrash?.(undefined);
+        signalCrash(undefined);
         return new Promise(() => {});
       },
     }));

@@ -37,12 +37,11 @@ export class NodeObserver {
     const pausedReadCount = this.#node.pausedReadCount - this.#pausedReadCount;
     this.#pausedReadCount += pausedReadCount;
     return {
+      ...state,
       pausedReadCount,
       truncatedAfter,
       appendedEntries: appended.map((entry) => ({ index: entry.index, term: entry.term, crc: crc32(entry.encoded) })),
       stateHash: this.#stateHash,
-      // The spread comes last, because Node.js 20 is very slow to add properties to a copy that begins with one.
-      ...state,
     };
   }
 

@@ -26,8 +26,7 @@ export class ElectionChecker {
 
   /** Records a vote, including a candidate's vote for itself. */
   recordVote({ id, diskGeneration }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
-    const votes = this.#votes.get(term) ?? [];
-    if (votes.length === 0) this.#votes.set(term, votes);
+    const votes = this.#votes.getOrInsert(term, []);
     const earlierVote = votes.find((vote) => vote.id === id && vote.diskGeneration === diskGeneration);
     if (earlierVote === undefined) {
       votes.push({ id, diskGeneration, candidate });

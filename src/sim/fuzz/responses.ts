@@ -90,8 +90,7 @@ export class ResponseChecker {
   }
 
   #checkSameResponse(session: CommandSession, reply: Reply): void {
-    const responses = this.#responsesBySession.get(session.id) ?? new Map<number, string>();
-    this.#responsesBySession.set(session.id, responses);
+    const responses = this.#responsesBySession.getOrInsertComputed(session.id, () => new Map());
     const text = JSON.stringify(reply, (_, value: unknown) => {
       if (typeof value === 'bigint') return String(value);
       return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;

@@ -188,8 +188,7 @@ export class CoreNetwork {
   }
 
   #rememberForReplay(message: Message): void {
-    const recentMessages = this.#recentMessages.get(message.kind) ?? [];
-    this.#recentMessages.set(message.kind, recentMessages);
+    const recentMessages = this.#recentMessages.getOrInsert(message.kind, []);
     if (recentMessages.push(message) > RECENT_MAX) recentMessages.shift();
   }
 
