@@ -109,6 +109,9 @@ class HealthMonitor {
 const monitors: WeakMap<NodeService, Map<ProbeKind, HealthMonitor>> = new WeakMap();
 
 function getMonitor(service: NodeService, probe: ProbeKind): HealthMonitor {
-  const monitorsByProbe = monitors.getOrInsert(service, new Map());
-  return monitorsByProbe.getOrInsertComputed(probe, () => new HealthMonitor(service, probe));
+  const monitorsByProbe = monitors.get(service) ?? new Map<ProbeKind, HealthMonitor>();
+  monitors.set(service, monitorsByProbe);
+  const monitor = monitorsByProbe.get(probe) ?? new HealthMonitor(service, probe);
+  monitorsByProbe.set(probe, monitor);
+  return monitor;
 }
