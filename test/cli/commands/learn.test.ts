@@ -26,29 +26,9 @@ async function startLearn(args: readonly string[], options: FakeContextOptions):
   return context.outSink;
 }
 
-test('serves the page on loopback until Ctrl-C, and a second server reports that the port is in use', async () => {
-  const learn = new CliProcess(['learn', '--port', '0']);
-  const [, address = '', port = ''] = await learn.waitForOutput(/^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/);
-  expect(await (await fetch(address)).text()).toContain('<title>');
-  expect((await runInProcess(['learn', '--port', port])).err).toMatch(/the port is taken.*another --host or --port/);
-  expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
-});
-
-test("prints a QR code and the teacher's link for a classroom, even if there is no browser to open", async () => {
-  const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
-  const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
-  const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
-  expect(link).toMatch(/^http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/);
-  for (const line of renderUnicodeCompact(link, { border: 3 }).split('\n')) expect(text).toContain(line);
-  expect(text).toMatch(/^The lecture for the projector .*\/#teacher=[\da-f]{32}$/m);
-});
-
-test.each([
-  ['the address of the default route, although a VPN is listed first', '192.168.1.20', '100.96.0.7'],
-  ['the first address, if there is no default route', '100.96.0.7', '192.168.1.20'],
-])('students get %s', async (_, expectedAddress, otherAddress) => {
+/** Gives this machine a VPN and a WLAN until the test ends, whether or not it has a network. */
+function fakeNetwork({ hasRoute = true } = {}): void {
   const common = { family: 'IPv4', internal: false, netmask: '', mac: '', cidr: null } as const;
-  const hasRoute = expectedAddress === '192.168.1.20';
   const spies = [
     vi.spyOn(os, 'networkInterfaces').mockReturnValue({
       tailscale0: [{ ...common, address: '100.96.0.7' }],
@@ -64,6 +44,31 @@ test.each([
     for (const spy of spies) spy.mockRestore();
     syncBuiltinESMExports();
   });
+}
+
+test('serves the page on loopback until Ctrl-C, and a second server reports that the port is in use', async () => {
+  const learn = new CliProcess(['learn', '--port', '0']);
+  const [, address = '', port = ''] = await learn.waitForOutput(/^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/);
+  expect(await (await fetch(address)).text()).toContain('<title>');
+  expect((await runInProcess(['learn', '--port', port])).err).toMatch(/the port is taken.*another --host or --port/);
+  expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
+});
+
+test("prints a QR code and the teacher's link for a classroom, even if there is no browser to open", async () => {
+  fakeNetwork();
+  const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
+  const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
+  const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
+  expect(link).toMatch(/^http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/);
+  for (const line of renderUnicodeCompact(link, { border: 3 }).split('\n')) expect(text).toContain(line);
+  expect(text).toMatch(/^The lecture for the projector .*\/#teacher=[\da-f]{32}$/m);
+});
+
+test.each([
+  ['the address of the default route, although a VPN is listed first', '192.168.1.20', '100.96.0.7'],
+  ['the first address, if there is no default route', '100.96.0.7', '192.168.1.20'],
+])('students get %s', async (_, expectedAddress, otherAddress) => {
+  fakeNetwork({ hasRoute: expectedAddress === '192.168.1.20' });
   const { text } = await startLearn(['--host', '0.0.0.0'], {});
   expect(text).toContain(`Students open http://${expectedAddress}:`);
   expect(text).toContain(`Another address of this machine: http://${otherAddress}:`);
@@ -74,6 +79,7 @@ test.each([
   ['--name laptop.example.edu --host 0.0.0.0', /^http:\/\/laptop\.example\.edu:\d+\/$/],
   ['--name https://hub.example.edu/ann/9080/', /^https:\/\/hub\.example\.edu\/ann\/9080\/$/],
 ])('with %s, the link for students and the QR code lead to that name', async (args, expectedLink) => {
+  fakeNetwork();
   const { text } = await startLearn(args.split(' '), { isTty: true, env: { BROWSER: 'none' } });
   const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
   expect(link).toMatch(expectedLink);
