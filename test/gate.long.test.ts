@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 import { temporaryDirectory } from './support/directories.ts';
 import { requireLinux } from './support/requirements.ts';
 
-const REAL_PROGRAMS = 'bash env dirname rm mkdir mktemp touch cat sort head tail tee timeout grep';
+const REAL_PROGRAMS = 'bash env dirname rm mkdir touch cat sort head tail tee timeout grep';
 const FAKE_PROGRAMS = {
   id: 'echo 1001',
   sudo: 'shift; exec "$@"',

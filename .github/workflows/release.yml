@@ -20,12 +20,12 @@ jobs:
     timeout-minutes: 150
     steps:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # Node.js 25 and newer need this library, which the image lacks. setup-node runs npm before .ci/run could install it.
+      # Node.js needs this library, which the image lacks. setup-node runs npm before .ci/run could install it.
       - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends libatomic1
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: '24'
+          node-version: '26'
       - name: The tag is the version of the package
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
       - run: .ci/run deep
@@ -50,7 +50,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v7
         with:
-          # `npm stage` needs npm 11.15, which some releases of Node.js 24 lack.
+          # `npm stage` needs npm 11.15, which the first releases of Node.js 26 lack.
           node-version: '>=26.10 <27'
       - uses: actions/download-artifact@v8
         with:

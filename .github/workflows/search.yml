@@ -25,11 +25,11 @@ jobs:
         shard: [1, 2, 3, 4, 5, 6]
     steps:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # Node.js 25 and newer need this library, which the image lacks. setup-node runs npm before .ci/run could install it.
+      # Node.js needs this library, which the image lacks. setup-node runs npm before .ci/run could install it.
       - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends libatomic1
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: '20'
+          node-version: '26'
           cache: npm
       - run: .ci/run search ${{ matrix.shard }}/6

@@ -1,5 +1,5 @@
-# Each push to main and each pull request: the newcomer's tests and the smoke test on every supported version of Node.js
-# and on the systems that laptops run, and the whole gate on the oldest and the newest version, split among several
+# Each push to main and each pull request: the newcomer's tests and the smoke test on the oldest and the latest release
+# of Node.js 26 that package.json allows, and on the systems that laptops run, and the whole gate, split among several
 # machines. If they pass on main, the page that teaches Raft becomes the repository's web site. For that, choose
 # "GitHub Actions" as the source of Pages in its settings.
 name: test
@@ -24,12 +24,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20', '22', '24', '26']
+        node: ['26.1.0', '26']
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
           node-version: ${{ matrix.node }}
+          check-latest: true
           cache: npm
       - run: npm test
       - run: node .ci/smoke-demo.mjs
@@ -47,7 +48,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: '22'
+          node-version: '26'
           cache: npm
       - run: node bin/setup.mjs
         id: setup
@@ -67,17 +68,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20', '26']
         # `long I/N` passes --shard=I/N to Vitest, so each I from 1 to N must be listed.
         part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # Node.js 25 and newer need this library, which the image lacks. setup-node runs npm before .ci/run could install it.
+      # Node.js needs this library, which the image lacks. setup-node runs npm before .ci/run could install it.
       - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends libatomic1
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: ${{ matrix.node }}
+          node-version: '26'
           cache: npm
       - run: .ci/run ${{ matrix.part }}
 
@@ -110,7 +110,7 @@ jobs:
       - if: steps.pages.outputs.source == 'workflow'
         uses: actions/setup-node@v7
         with:
-          node-version: '24'
+          node-version: '26'
           cache: npm
       - if: steps.pages.outputs.source == 'workflow'
         name: Build the page, which is a single file
