@@ -114,10 +114,8 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 3, numTotalTests: 3 });
 });
 
-test(
-  'the global setup for node:test starts one cluster for all test files',
-  async () => {
-    const code = `
+test('the global setup for node:test starts one cluster for all test files', async () => {
+  const code = `
     import { test } from 'node:test';
     import { connect } from 'oxide-kv/client';
     test('connects to the shared cluster', async () => {
@@ -126,11 +124,10 @@ test(
       await client.close();
     });
   `;
-    writeFileSync(join(folder, 'shared.mjs'), code);
-    const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-    expect(await runAndReadOutput(args, folder)).toMatch(/^# pass 1$/m);
-  },
-);
+  writeFileSync(join(folder, 'shared.mjs'), code);
+  const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
+  expect(await runAndReadOutput(args, folder)).toMatch(/^# pass 1$/m);
+});
 
 test('node-cron runs each occurrence of a job on only one of several servers', async () => {
   installNodeCron();

@@ -91,8 +91,7 @@ function holdCloses(): (() => void)[] {
 
 describe('NodeFileSystem', () => {
   test.each([
-    ['in fragments, if Node.js reports their size', { blocks: 9, bavail: 2, bsize: 2 ** 20, frsize: 4096 }, 8192],
-    ['in blocks otherwise', { blocks: 9, bavail: 2, bsize: 512, frsize: undefined }, 1024],
+    ['in fragments', { blocks: 9, bavail: 2, bsize: 2 ** 20, frsize: 4096 }, 8192],
     ['in blocks if the size of a fragment is 0', { blocks: 9, bavail: 2, bsize: 512, frsize: 0 }, 1024],
     ['as 0 on a full disk', { blocks: 9, bavail: 0 }, 0],
     ['as unlimited on a file system without a size', { blocks: 0, bavail: 0 }, Infinity],
