@@ -40,6 +40,11 @@ const ADAPTER_SILENCE_SECONDS_MAX = 30;
 /** A check of four stages has five parts. */
 const WORKERS_MAX = 5;
 export const STDERR_CHARACTERS_MAX = 10_000;
+/**
+ * With these variables, methods such as `localeCompare` give a student and a teacher the same result. On Windows,
+ * Node.js ignores `LC_ALL`.
+ */
+const FIXED_LOCALE = { LC_ALL: 'en_US.UTF-8', TZ: 'UTC' };
 
 /** The worker also holds the record of a run, so the node's own data need not be what has filled it. */
 const FULL_WORKER_ERROR: CodeError = {
@@ -76,6 +81,11 @@ export const ADAPTER_LIMITS: WorkerLimits = {
   silenceError: ADAPTER_SILENCE_ERROR,
   cpuSeconds: 900,
 };
+
+interface WorkerLaunch {
+  readonly args: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+}
 
 interface LabOptions {
   readonly seed: number;
@@ -193,11 +203,12 @@ async function runWorkers(
     ...[seed, firstStage, lastStage].map(String),
     ...(directory === undefined ? [] : [directory]),
   ];
+  const env = directory === undefined ? { ...process.env, ...FIXED_LOCALE } : process.env;
   const limits = directory === undefined ? OWN_LIMITS : ADAPTER_LIMITS;
   const workerCount = directory === undefined ? 1 : Math.min(availableParallelism(), WORKERS_MAX);
   const stopSignal = AbortSignal.any([doneController.signal, ...(signal === undefined ? [] : [signal])]);
   const workers = Array.from({ length: workerCount }, async () => {
-    const error = await superviseWorker(args, limits, stopSignal, onReport).catch((thrown: unknown) => {
+    const error = await superviseWorker({ args, env }, limits, stopSignal, onReport).catch((thrown: unknown) => {
       doneController.abort();
       throw thrown;
     });
@@ -215,12 +226,12 @@ async function runWorkers(
 
 /** Runs one worker until it has no more parts, or until `signal` aborts. Returns the error if it has ended otherwise. */
 async function superviseWorker(
-  args: readonly string[],
+  launch: WorkerLaunch,
   limits: WorkerLimits,
   signal: AbortSignal,
   onReport: (report: WorkerReport) => void,
 ): Promise<CodeError | undefined> {
-  const worker = startWorker(args);
+  const worker = startWorker(launch);
   const adapterPids: number[] = [];
   let exceededLimit: CodeError | undefined;
   let slowLoopLocation: CodeError['location'];
@@ -285,10 +296,10 @@ function throwIfInterrupted(signalCode: NodeJS.Signals | null): void {
   }
 }
 
-function startWorker(args: readonly string[]): ChildProcessByStdio<null, Readable, Readable> {
+function startWorker({ args, env }: WorkerLaunch): ChildProcessByStdio<null, Readable, Readable> {
   const flags = [`--max-old-space-size=${HEAP_MIB_MAX}`, '--max-semi-space-size=32', '--stack-trace-limit=50'];
   const program = fileURLToPath(resolvePackageFile('#workers/lab'));
-  return spawn(process.execPath, [...flags, program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+  return spawn(process.execPath, [...flags, program, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
 }
 
 /** @param pid the id of an adapter, or the negated id of its process group */

@@ -7,7 +7,7 @@ import { formatWithOptions } from 'node:util';
 import { isNatural, isObject } from '../../lib/validate.ts';
 import type { CodeError, Effect, StateMachineCall } from '../protocol.ts';
 import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
-import { ASYNC_REMEDY } from './sources.ts';
+import { TIMER_REMEDY, createGuardedGlobals } from './globals.ts';
 import { readCommand } from './state-reader.ts';
 
 const CALLS_PER_EVENT_MAX = 2000;
@@ -20,27 +20,6 @@ const JSON_CHARACTERS_MAX = 1 << 18;
  * `#generateRandom`.
  */
 const SIMILAR_NUMBERS_COUNT = 8;
-
-const TIMER_REMEDY = 'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
-const CLOCK_REMEDY =
-  'Start a timer with io.setTimer(name, ms) instead of comparing times, or count the ticks of a timer.';
-const NETWORK_REMEDY = 'Call io.send(to, message).';
-
-/** Maps each global that the student's code must not use to advice on what to do instead. */
-const FORBIDDEN_GLOBALS = {
-  setTimeout: TIMER_REMEDY,
-  setInterval: TIMER_REMEDY,
-  setImmediate: TIMER_REMEDY,
-  clearTimeout: TIMER_REMEDY,
-  clearInterval: TIMER_REMEDY,
-  Date: CLOCK_REMEDY,
-  performance: CLOCK_REMEDY,
-  Promise: ASYNC_REMEDY,
-  queueMicrotask: ASYNC_REMEDY,
-  fetch: NETWORK_REMEDY,
-  crypto: 'Use io.random() or a counter.',
-  process: 'Throw an error to stop, and print with console.log.',
-};
 
 /** The first argument of a node's constructor. Its methods check their arguments. */
 export interface Io extends StateMachineIo {
@@ -102,26 +81,11 @@ export class Sandbox {
     const print = (...values: unknown[]): void => this.print(values);
     const printUnless = (isTrue: unknown, ...values: unknown[]): unknown =>
       isTrue || print('Assertion failed:', ...values);
-    const globals: Record<string, unknown> = {
+    return {
+      ...createGuardedGlobals((message, remedy) => this.#reject(message, remedy)),
       Math: Object.create(Math, { random: { value: () => this.#generateRandom() } }),
       console: new Proxy({}, { get: (_, method) => (method === 'assert' ? printUnless : print) }),
     };
-
-    for (const [name, remedy] of Object.entries(FORBIDDEN_GLOBALS)) {
-      const reject = (globalName: string): never =>
-        this.#reject(`The lab cannot run ${globalName}, because every run must be repeatable.`, remedy);
-      globals[name] = new Proxy(Object, {
-        apply: () => reject(name),
-        construct: () => reject(name),
-        get(_, key) {
-          // These two uses are allowed: students check `process.env` before they print debug output, and use
-          // `instanceof Date` when they copy values.
-          if (name === 'process' && key === 'env') return {};
-          return key === Symbol.hasInstance ? () => false : reject(`${name}.${String(key)}`);
-        },
-      });
-    }
-    return globals;
   }
 
   createIo(id: number, peers: readonly number[]): Io {

@@ -14,6 +14,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, createConventionError } from './code-error.ts';
+import { ASYNC_REMEDY } from './globals.ts';
 import type { LoopCounter, Token } from './loops.ts';
 import { SourceLines } from './source-lines.ts';
 
@@ -22,10 +23,6 @@ import { SourceLines } from './source-lines.ts';
 const requirePackage = createRequire(import.meta.url);
 const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
 const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
-
-/** The remedy for every kind of asynchronous code. */
-export const ASYNC_REMEDY =
-  'Handle each event synchronously. Replies arrive in later calls to onMessage, and timers fire in later calls to onTimer.';
 
 const FILE_BYTES_MAX = 1 << 20;
 
@@ -46,7 +43,9 @@ export class Sources {
   readonly #loopCounter: LoopCounter;
   readonly #entryPath: string;
   readonly #globals: Readonly<Record<string, unknown>>;
-  readonly #globalProperties: PropertyDescriptorMap;
+  readonly #globalValues: readonly unknown[];
+  /** The prototype of each node's `globalThis`. */
+  readonly #sharedGlobalObject: object;
   readonly #onFile: (path: string) => void;
   readonly #sourceTextByPath: Map<string, string>;
   readonly #compiledModules = new Map<string, ModuleFunction>();
@@ -71,7 +70,8 @@ export class Sources {
     this.#entryPath = resolve(entryPath);
     this.lines = new SourceLines(this.#entryPath, this.#sourceTextByPath);
     this.#globals = globals;
-    this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
+    this.#globalValues = Object.values(globals);
+    this.#sharedGlobalObject = Object.create(globalThis, Object.getOwnPropertyDescriptors(globals));
     this.#onFile = onFile;
   }
 
@@ -85,7 +85,8 @@ export class Sources {
   evaluate(): unknown {
     if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
     const modules = new Map<string, { exports: unknown }>();
-    const globalObject: unknown = Object.create(globalThis, this.#globalProperties);
+    const globalObject: object = Object.create(this.#sharedGlobalObject);
+    Object.assign(globalObject, { globalThis: globalObject, global: globalObject });
     const load = (path: string): unknown => {
       let module = modules.get(path);
       if (module === undefined) {
@@ -93,7 +94,7 @@ export class Sources {
         module = { exports: {} };
         modules.set(path, module);
         const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
-        runModule(module, module.exports, require, globalObject, globalObject, ...Object.values(this.#globals));
+        runModule(module, module.exports, require, globalObject, globalObject, ...this.#globalValues);
       }
       return module.exports;
     };

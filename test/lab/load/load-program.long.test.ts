@@ -5,32 +5,9 @@
 
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
-import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/lab/protocol.ts';
+import type { EventResult } from '../../../src/lab/protocol.ts';
 import { createNodeSource, writeFiles } from '../student-files.ts';
-
-type Source = Parameters<typeof writeFiles>[0];
-
-const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined };
-const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
-
-/** Starts node 1, and returns its reaction to `event`. If the start fails, returns that error reaction instead. */
-function runEvent(source: Source, event = TIMER): EventResult {
-  const program = loadProgram(writeFiles(source));
-  const startReaction = program.handle(1, START, 0.5);
-  return startReaction.kind === 'error' ? startReaction : program.handle(1, event, 0.25);
-}
-
-function readState(source: Source): NodeState {
-  const reaction = runEvent(source);
-  if (reaction.kind === 'error') throw new Error(JSON.stringify(reaction.error));
-  return reaction.state;
-}
-
-function readError(source: Source, event?: NodeEvent): CodeError {
-  const reaction = runEvent(source, event);
-  if (reaction.kind === 'ok') throw new Error('The node has no error');
-  return reaction.error;
-}
+import { START, TIMER, readError, readState, runEvent } from './events.ts';
 
 const readPrintedLines = ({ effects }: EventResult): readonly string[] =>
   effects.flatMap((effect) => (effect.kind === 'print' ? [effect.text] : []));
