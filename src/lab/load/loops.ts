@@ -21,6 +21,9 @@ export interface Token {
   readonly type: string;
   readonly text: string;
   readonly end: number;
+  /** Whether the token disappears with the types. */
+  readonly isType: boolean;
+  readonly beginsLine: boolean;
 }
 
 /**

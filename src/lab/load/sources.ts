@@ -3,30 +3,22 @@
  */
 
 import { readFileSync, statSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { runInThisContext } from 'node:vm';
 import { transform } from 'sucrase';
-import type * as Parser from 'sucrase/dist/types/parser/index.js';
-import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, createConventionError } from './code-error.ts';
-import { ASYNC_REMEDY } from './globals.ts';
-import type { LoopCounter, Token } from './loops.ts';
+import type { LoopCounter } from './loops.ts';
 import { SourceLines } from './source-lines.ts';
-
-// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its
-// public API, so the version of Sucrase is pinned.
-const requirePackage = createRequire(import.meta.url);
-const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
-const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
+import { IMPORT_VARIABLE, mayHaveModuleState, replaceImportMeta, tokenize } from './syntax.ts';
 
 const FILE_BYTES_MAX = 1 << 20;
 
-type ModuleFunction = (...values: unknown[]) => void;
+type ModuleFunction = (module: { exports: unknown }, ...values: unknown[]) => void;
 
 /**
  * The texts of a solution's files, and the paths of their imports. What a snapshot contains is not read from the disk
@@ -130,12 +122,13 @@ export class Sources {
       base,
       `${base}.ts`,
       `${base}.js`,
+      `${base}.json`,
       resolve(base, 'index.ts'),
       resolve(base, 'index.js'),
     ];
     const path = candidates.find((candidate) => statSync(candidate, { throwIfNoEntry: false })?.isFile());
     if (path === undefined) {
-      this.#onFile(/\.[cm]?[jt]s$/.test(base) ? at(candidates, 0) : `${base}.ts`);
+      this.#onFile(/\.(?:[cm]?[jt]s|json)$/.test(base) ? at(candidates, 0) : `${base}.ts`);
       throw createConventionError(`There is no file '${specifier}'.`, 'Correct the path, or create the file.');
     }
 
@@ -150,31 +143,26 @@ export class Sources {
     const locateOffset = (offset: number): Location =>
       this.lines.locate(path, text.slice(0, offset).split('\n').length);
 
-    try {
-      const tokens = tokenize(text);
-      this.#hasModuleState ||= mayHaveModuleState(tokens);
-      const asyncToken = tokens.find((_, i) => isAsyncKeyword(tokens, i));
-      if (asyncToken !== undefined) {
-        throw createConventionError(
-          'The lab cannot run async functions or await.',
-          ASYNC_REMEDY,
-          locateOffset(asyncToken.end),
-        );
-      }
+    const isJson = path.endsWith('.json');
+    this.#hasModuleState ||= isJson;
+    const runModule = isJson ? compileJson(text, locateOffset) : this.#compileCode(path, text, locateOffset);
+    this.#compiledModules.set(path, runModule);
+    return runModule;
+  }
 
-      const instrumentedText = this.#loopCounter.instrument(text, tokens, locateOffset);
-      const { code } = transform(instrumentedText, {
-        transforms: ['typescript', 'imports'],
-        disableESTransforms: true,
-      });
+  #compileCode(path: string, text: string, locateOffset: (offset: number) => Location): ModuleFunction {
+    try {
+      const tokens = tokenize(text, locateOffset);
+      this.#hasModuleState ||= mayHaveModuleState(tokens);
+      const code = convertToCommonJs(
+        this.#loopCounter.instrument(replaceImportMeta(text, tokens), tokens, locateOffset),
+      );
 
       // The inner function creates a new scope, so that the student can declare variables that shadow these parameters.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
-      const runModule: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
-        filename: `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`,
-      });
-      this.#compiledModules.set(path, runModule);
-      return runModule;
+      const source = `(${IMPORT_VARIABLE}) => (${names.join(', ')}) => (function () {${code}\n})()`;
+      const filename = `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`;
+      return runInThisContext(source, { filename })({ meta: this.#createImportMeta(path) });
     } catch (error) {
       if (error instanceof CodeErrorException) throw error;
       // Sucrase reports the position of a syntax error in the field `pos`. V8 detects some further syntax errors, and
@@ -185,9 +173,20 @@ export class Sources {
       throw new CodeErrorException({ kind: 'syntax', message, ...(location && { location }) });
     }
   }
+
+  /** `main` is false even in the entry file, because the lab imports it. The object is frozen, because nodes share it. */
+  #createImportMeta(path: string): ImportMeta {
+    return Object.freeze({
+      main: false,
+      url: pathToFileURL(path).href,
+      filename: path,
+      dirname: dirname(path),
+      resolve: (specifier: string) => pathToFileURL(this.#resolve(specifier, path)).href,
+    });
+  }
 }
 
-/** @throws {CodeErrorException} if the file is missing, too large or unreadable */
+/** @throws {CodeErrorException} if the file is missing, too large, unreadable or in UTF-16 */
 export function readSource(path: string): string {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (stats?.isFile() !== true) {
@@ -199,43 +198,40 @@ export function readSource(path: string): string {
       'Pass the path of the source file that defines your node.',
     );
   }
+
+  let text: string;
   try {
-    return retryWhileHeld(() => readFileSync(path, 'utf8')).replace(/^\ufeff?(?:#!.*)?/, '');
+    text = retryWhileHeld(() => readFileSync(path, 'utf8'));
   } catch (error) {
     throw new CodeErrorException({ kind: 'lab', message: `Cannot read your file: ${getErrorMessage(error)}` });
   }
+  // Windows PowerShell writes UTF-16, whose byte order mark is invalid in UTF-8.
+  if (text.startsWith('\ufffd\ufffd')) throw createConventionError(`${path} is not in UTF-8.`, 'Save it as UTF-8.');
+  return text.replace(/^\ufeff?(?:#!.*)?/, '');
 }
 
-function tokenize(text: string): readonly Token[] {
-  return parse(text, false, true, false)
-    .tokens.filter((token) => !token.isType)
-    .map(({ type, start, end }) => ({ type: formatTokenType(type), text: text.slice(start, end), end }));
+function convertToCommonJs(text: string): string {
+  const { code } = transform(text, { transforms: ['typescript', 'imports'], disableESTransforms: true });
+  // Sucrase's helper for `export { default } from` overlooks that the default export of a JSON file is its whole value.
+  return code.replace(
+    '() => obj[importedName]',
+    "() => importedName === 'default' && !obj?.__esModule ? obj : obj[importedName]",
+  );
 }
 
-/**
- * Whether a module may have mutable top-level state. The result is false only if the module declares nothing but
- * classes, functions, enums and literal constants.
- */
-function mayHaveModuleState(tokens: readonly Token[]): boolean {
-  let depth = 0;
-  return tokens.some(({ type, text }, i) => {
-    const isTopLevel = depth === 0;
-    if (['(', '[', '{', '${'].includes(type)) depth += 1;
-    if ([')', ']', '}'].includes(type)) depth -= 1;
-    if (['static', 'global', 'globalThis', 'var'].includes(text)) return true;
-    if (!isTopLevel) return false;
-    if (text === '=') return !/^(?:num|string) [;,]$/.test(`${tokens[i + 1]?.type} ${tokens[i + 2]?.type}`);
-    return text === 'let' || (text === '(' && tokens[i - 2]?.type !== 'function');
-  });
-}
-
-/**
- * Whether a token is the keyword `async` or `await`. Both words are also valid field names, so they count as keywords
- * only before a function or an operand.
- */
-function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
-  const { type, text } = at(tokens, index);
-  if (type === 'async') return true;
-  if (type !== 'name' || (text !== 'async' && text !== 'await') || tokens[index - 1]?.text.endsWith('.')) return false;
-  return ['name', 'function', 'this', 'new', 'num', 'null', '(', '[', '*'].includes(tokens[index + 1]?.type ?? '');
+/** Returns a module that exports the value of a JSON file. Each evaluation gets its own copy of that value. */
+function compileJson(text: string, locate: (offset: number) => Location): ModuleFunction {
+  try {
+    JSON.parse(text);
+  } catch (error) {
+    // V8 names the position of most errors. For the others, it quotes the text around them.
+    const [reason = '', offset] = getErrorMessage(error).split(/(?: in JSON)? at position (\d+)| is not valid JSON$/);
+    const location = locate(Number(offset ?? 0));
+    throw new CodeErrorException({
+      kind: 'syntax',
+      message: `${location.file} is not valid JSON: ${reason.replaceAll(/\s+/g, ' ')}`,
+      ...(offset !== undefined && { location }),
+    });
+  }
+  return (module) => void (module.exports = JSON.parse(text));
 }

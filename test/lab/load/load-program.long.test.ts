@@ -3,6 +3,8 @@
  * fix.
  */
 
+import { writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
 import type { EventResult } from '../../../src/lab/protocol.ts';
@@ -49,8 +51,61 @@ describe('loading', () => {
       'let n = 0; a: for (const i of [1, 2]) for (;;) { n++; continue a; } do n++; while (n < 5); if (n < 0) for (const k in {}) n = 0; else n += 2;',
       'n',
     ],
+    ['type assertions on strings', "const a = 'seven' as const, b = { as: 'ab' };", 'a.length + b.as.length'],
+    ['using', 'let n = 6; { using a = { [Symbol.dispose]: () => n++ }; }', 'n'],
+    ['using in a loop', 'let n = 6; for (using a of [{ [Symbol.dispose]: () => n++ }]);', 'n'],
+    ['import.meta.main', 'let n = 7; if (import.meta.main) for (;;) n++;', 'n'],
+    [
+      'the paths in import.meta',
+      "const { url, filename, dirname } = import . meta, isOwn = import.meta.resolve('./raft.ts') === url;",
+      "isOwn && url.startsWith('file:') && filename.startsWith(dirname) ? filename.slice(dirname.length + 1).length : 0",
+    ],
+    [
+      'the words import.meta elsewhere',
+      "const a = { import: { meta: 'import.meta' } };",
+      "a.import.meta.indexOf('meta')",
+    ],
+    ['new regular expressions', 'const a = /(?i:A)[[a-z]--[b]](?<n>1)|(?<n>2)/dv;', "a.test('ac1') ? 7 : 0"],
+    [
+      'namespaces without values',
+      'namespace A.B { export type F = <const T>(a: T) => { class: T }; export declare const a: 1; } ' +
+        'declare namespace C { namespace D { const a: 1 } } declare global { namespace E { var a: 1 } }',
+      '7',
+    ],
+    [
+      'members that are named like modifiers',
+      'class A { accessor = 3; #await = 4; namespace() { const accessor = this.#await; return this.accessor + accessor; } }',
+      'new A().namespace()',
+    ],
   ])('supports %s', (_, top, term) => {
     expect(readState(createNodeSource(`this.currentTerm = ${term}`, { top })).currentTerm).toBe(7);
+  });
+
+  test.each([
+    ["import config from './a.json' with { type: 'json' };", '{"term":7}'],
+    ['import config from "./a.json" with { "type": "json" };', '\ufeff\r\n{\r\n  "term": 7\r\n}\r\n\r\n'],
+    ["import config from './a.json';", '{"term":7}'],
+    ["import * as a from './a.json' with { type: 'json' }; const config = { term: a.default[0] };", '[7]'],
+    ["import { config } from './b.ts';", '{"term":7}'],
+    ["const config = require('./a');", '{"term":7}'],
+  ])('reads JSON with %s', (top, json) => {
+    const raft = createNodeSource('this.currentTerm = config.term;', { top });
+    const reexport = "export { default as config } from './a.json' with { type: 'json' };";
+    expect(readState({ 'raft.ts': raft, 'a.json': json, 'b.ts': reexport }).currentTerm).toBe(7);
+  });
+
+  test('nodes do not share the value of a JSON file', () => {
+    const raft = createNodeSource('console.log(a.push(0));', { top: "import a from './a.json';" });
+    const program = loadProgram(writeFiles({ 'raft.ts': raft, 'a.json': '[]' }));
+    for (const id of [1, 4]) program.handle(id, START, 0);
+    for (const id of [1, 4]) expect(readPrintedLines(program.handle(id, TIMER, 0))).toEqual(['1']);
+  });
+
+  test('a missing JSON file is watched under its own name', () => {
+    const files: string[] = [];
+    const path = writeFiles(createNodeSource('', { top: "import './a.json';" }));
+    loadProgram(path, { onFile: (file) => files.push(file), onIteration: () => {} }).handle(1, START, 0);
+    expect(files).toEqual([path, join(dirname(path), 'a.json')]);
   });
 
   test('a field initializer can use the parameter property io', () => {
@@ -201,6 +256,50 @@ describe('error reporting', () => {
     ['a numeric role', createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }), 'convention', 1],
   ])('points to the line that has %s', (_, source, kind, line) => {
     expect(readError(source)).toMatchObject({ kind, location: { line } });
+  });
+
+  test.each([
+    ['top', "await import('./a.ts');", 'await'],
+    ['top', 'await `a`;', 'await'],
+    ['top', 'await using a = null;', 'await'],
+    ['top', 'for await (const a of []);', 'await'],
+    ['top', 'const a = [...await b];', 'await'],
+    ['members', 'async #run() {}', 'async'],
+    ['top', 'Array.fromAsync([]);', 'Array.fromAsync'],
+    ['top', "import('./a.ts');", 'import()'],
+    ['top', "import defer * as a from './a.ts';", 'import defer'],
+    ['top', "import source a from './a.wasm';", 'import source'],
+    ['top', "import a from './a.txt' with { type: 'text' };", "another type than 'json'"],
+    ['top', "import.source('./a.wasm');", 'import()'],
+    ['top', "const a = 1; export { a as 'a b' };", 'name is a string'],
+    ['top', 'import { "a b" as a } from "./a.ts";', 'name is a string'],
+    ['members', '@logged run() {}', 'decorators'],
+    ['members', 'accessor votes = 0;', 'accessor'],
+    ['members', 'static accessor #votes = 0;', 'accessor'],
+    ['top', 'export namespace A.B { export const TIMEOUT_MS = 150; }', 'namespace'],
+  ])('says that it cannot run this code (%s): %s', (part, source, subject) => {
+    const error = readError(createNodeSource('', { [part]: source }));
+    expect(error).toMatchObject({
+      kind: 'convention',
+      message: expect.stringContaining(subject),
+      location: { source },
+    });
+  });
+
+  test.each([
+    ['{\r\n  "a": 1,\r\n}', /^a\.json is not valid JSON: Expected .* name$/, 3],
+    ['{\n  "a": b\n}', /^a\.json is not valid JSON: Unexpected token 'b'/, undefined],
+    ['', /^a\.json is not valid JSON: Unexpected end/, undefined],
+  ])('names the file that has the invalid JSON %j', (json, message, line) => {
+    const error = readError({ 'raft.ts': createNodeSource('', { top: "import './a.json';" }), 'a.json': json });
+    expect(error.message).toMatch(message);
+    expect(error.location?.line).toBe(line);
+  });
+
+  test('names the encoding as the cause if a file is in UTF-16', () => {
+    const path = writeFiles('');
+    writeFileSync(path, `\ufeff${createNodeSource('')}`, 'utf16le');
+    expect(loadProgram(path).handle(1, START, 0)).toMatchObject({ error: { remedy: 'Save it as UTF-8.' } });
   });
 
   test.each([
