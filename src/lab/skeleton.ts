@@ -1,4 +1,4 @@
-/** The file that `oxide-kv lab init` writes. The skeletons of Python and Go are beside their adapters. */
+/** The files that `oxide-kv lab init` writes. The skeletons of Python and Go are beside their adapters. */
 
 import { readFileSync } from 'node:fs';
 import { getAdapterPath } from './adapters/compile.ts';
@@ -32,7 +32,7 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 // * In stage 4, a node may crash at any time, even right after io.send or io.persist. It loses its
 //   fields and timers, and its state machine is empty again. Only what it last persisted survives.
 // * The output of console.log appears in the report, at the step that printed it.
-// * You may import your own files by relative paths, but no packages.
+// * You may import your own files by relative paths, JSON included, but no packages.
 
 /** The node's only interface to the network, timers, storage and its state machine. */
 export interface Io {
@@ -141,6 +141,39 @@ export default class Raft {
   }
 }
 `;
+
+/** With these files beside the skeleton, an editor accepts what the lab runs, and needs no installed package. */
+export const EDITOR_FILES: Readonly<Record<string, string>> = {
+  'tsconfig.json': `// These settings are for your editor. The lab does not read them, and checks no types.
+{
+  "compilerOptions": {
+    "target": "esnext",
+    "module": "preserve",
+    "moduleDetection": "force",
+    // "webworker" declares console and structuredClone.
+    "lib": ["esnext", "webworker"],
+    "types": [],
+    "strict": true,
+    "allowJs": true,
+    "allowImportingTsExtensions": true,
+    "noEmit": true
+  },
+  "include": ["*"]
+}
+`,
+  'lab-env.d.ts': `// Tells your editor which parts of Node.js a node can use in the lab.
+
+interface ImportMeta {
+  /** It is false in the lab, and true if you run this file with Node.js. */
+  main: boolean;
+  filename: string;
+  dirname: string;
+}
+
+/** process.env is empty in the lab. */
+declare var process: { env: Record<string, string | undefined> };
+`,
+};
 
 export function readSkeleton(language: Language): string {
   if (language === 'typescript') return SKELETON;

@@ -3,8 +3,10 @@
  * saved.
  */
 
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { addNpxPrefix } from '../../../src/cli/io/npx-prefix.ts';
 import { CliOutput } from '../../../src/cli/io/output.ts';
@@ -71,6 +73,43 @@ test('init writes the starter file, and never overwrites an existing file', asyn
     err: expect.stringContaining('exists'),
   });
   expect(readFileSync(path, 'utf8')).toBe('my work');
+});
+
+test('with the files that init writes, TypeScript accepts what the lab runs', async () => {
+  const path = createStudentFile();
+  const folder = dirname(path);
+  expect((await runInProcess(['lab', 'init', path])).out).toContain('tsconfig.json');
+  writeFileSync(join(folder, 'config.json'), '\ufeff{ "timeoutMs": 150 }\r\n');
+  writeFileSync(join(folder, 'batch.ts'), 'export class Batch implements Disposable { [Symbol.dispose]() {} }');
+  const additions = `
+    import config from './config.json' with { type: 'json' };
+    import { Batch } from './batch.ts';
+    import { Batch as Second } from './batch.js';
+    import { Batch as Third } from './batch';
+    enum Kind { Vote }
+    using batch = new Batch();
+    if (import.meta.main || process.env.DEBUG) console.log(import.meta.url, import.meta.dirname, Second, Third);
+    const timeoutMs: number = new Map<Kind, number>().getOrInsert(Kind.Vote, structuredClone(config).timeoutMs);`;
+  writeFileSync(path, SKELETON + additions);
+
+  const tsc = fileURLToPath(new URL('../../../node_modules/typescript/bin/tsc', import.meta.url));
+  expect(spawnSync(process.execPath, [tsc], { cwd: folder, encoding: 'utf8' })).toMatchObject({
+    status: 0,
+    stdout: '',
+  });
+  expect((await runInProcess(['lab', path])).out).toContain('without a running timer');
+});
+
+test.each([
+  ['raft.ts', ['tsconfig.json']],
+  ['raft.py', []],
+])('init %s writes nothing for the editor in a folder with %j', async (name, existingNames) => {
+  const folder = temporaryDirectory();
+  for (const each of existingNames) writeFileSync(join(folder, each), '{}');
+  const { out } = await runInProcess(['lab', 'init', join(folder, name), '--json']);
+  expect(JSON.parse(out)).toMatchObject({ ok: true, editorFiles: [] });
+  expect(readdirSync(folder).toSorted()).toEqual([name, ...existingNames]);
+  for (const each of existingNames) expect(readFileSync(join(folder, each), 'utf8')).toBe('{}');
 });
 
 test('without a name, the lab takes the only raft.* in a language that it knows', async () => {
@@ -212,7 +251,7 @@ test('Ctrl-C during a check with --once exits with 130', async () => {
 });
 
 test("a Ctrl-C that reaches the worker process before its parent is not reported as a bug in the student's code", async () => {
-  const path = createStudentFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
+  const path = createStudentFile(`(() => {}).constructor("process.kill(process.pid, 'SIGINT')")();`);
   expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
 });
 
