@@ -18,11 +18,13 @@ import { join, resolve } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { stripVTControlCharacters } from 'node:util';
 import { gunzipSync } from 'node:zlib';
+import headless from '@xterm/headless';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 const TIMEOUT_MS = 60_000;
+const COLUMNS = 120;
+const ROWS = 40;
 
 /**
  * CI runners have no terminal, and Node.js cannot create one. This script makes a command treat its pipes as a
@@ -30,7 +32,7 @@ const TIMEOUT_MS = 60_000;
  */
 const PRETEND_TERMINAL = `
   const { stdin, stdout } = process;
-  Object.assign(stdout, { isTTY: true, columns: 120, rows: 40 });
+  Object.assign(stdout, { isTTY: true, columns: ${COLUMNS}, rows: ${ROWS} });
   Object.assign(stdin, { isTTY: true, setRawMode: (isRaw) => Object.assign(stdin, { isRaw }) });
   require('node:tty').isatty = () => true;
   require('node:module').syncBuiltinESMExports();
@@ -54,36 +56,60 @@ function install(folder) {
   return join(folder, 'node_modules/oxide-kv/bin/oxide-kv.mjs');
 }
 
-/** A running `oxide-kv` command. A wait that fails shows the end of the command's output. */
+/** The output of a command that writes to a pipe. */
+class Transcript {
+  text = '';
+
+  write(text) {
+    this.text += text;
+  }
+}
+
+/** What a terminal shows. Ink draws only the changed end of a line, so its output need not contain a whole sentence. */
+class Screen {
+  text = '';
+  // A pipe has no driver that adds a carriage return to each line feed.
+  #terminal = new headless.Terminal({ cols: COLUMNS, rows: ROWS, convertEol: true, allowProposedApi: true });
+
+  write(text) {
+    this.#terminal.write(text, () => {
+      const { buffer: buffers, modes } = this.#terminal;
+      // Ink keeps this mode on until its frame is complete.
+      if (modes.synchronizedOutputMode) return;
+      const readRow = (row) => buffers.active.getLine(buffers.active.baseY + row).translateToString(true);
+      this.text = Array.from({ length: ROWS }, (_, row) => readRow(row)).join('\n');
+    });
+  }
+}
+
+/** A running `oxide-kv` command. A wait that fails shows the command's screen, or the end of its output. */
 class Command {
   #name;
   #child;
   #closed;
   #isClosed = false;
-  #output = '';
-  /** The length that the output had when the last key was pressed. */
-  #pressedAtOffset = 0;
+  #output;
 
-  constructor(name, nodeArgs, options) {
+  constructor(name, nodeArgs, options, output) {
     this.#name = name;
+    this.#output = output;
     // If this script runs in the background of a terminal, a dashboard in the same session would print plain lines.
     this.#child = spawn(process.execPath, nodeArgs, { ...options, detached: process.platform !== 'win32' });
     this.#closed = once(this.#child, 'close').then(() => (this.#isClosed = true));
     for (const stream of [this.#child.stdout, this.#child.stderr])
-      stream.setEncoding('utf8').on('data', (text) => (this.#output += text));
+      stream.setEncoding('utf8').on('data', (text) => output.write(text));
     // A key for a command that has ended is lost, and the next wait says why the command ended.
     this.#child.stdin.on('error', () => undefined);
   }
 
   press(keys) {
-    this.#pressedAtOffset = this.#output.length;
     this.#child.stdin.write(keys);
     return this;
   }
 
-  /** Returns the first match in the output that followed the last key. */
+  /** Returns the first match on the screen or in the output. */
   waitFor(pattern) {
-    return this.#poll(`print ${pattern}`, () => pattern.exec(this.#output.slice(this.#pressedAtOffset)));
+    return this.#poll(`show ${pattern}`, () => pattern.exec(this.#output.text));
   }
 
   async waitForExit(code) {
@@ -103,8 +129,7 @@ class Command {
       if (result) return result;
       if (this.#isClosed || Date.now() > deadlineMs) {
         const state = this.#isClosed ? `ended with ${this.#child.exitCode ?? this.#child.signalCode}` : 'still runs';
-        const output = stripVTControlCharacters(this.#output).slice(-8000);
-        throw new Error(`"${this.#name}" did not ${expectation}, and ${state}:\n${output}`);
+        throw new Error(`"${this.#name}" did not ${expectation}, and ${state}:\n${this.#output.text.slice(-8000)}`);
       }
       await sleep(50);
     }
@@ -130,7 +155,8 @@ class Workplace {
     const temporary = this.temporaryDirectory;
     const env = { ...process.env, TERM: 'xterm', NO_COLOR: '1', TMPDIR: temporary, TEMP: temporary, TMP: temporary };
     const nodeArgs = [...(hasTerminal ? ['--require', './terminal.cjs'] : []), this.#bin, ...words.split(' ')];
-    const command = new Command(`oxide-kv ${words}`, nodeArgs, { cwd: this.directory, env });
+    const output = hasTerminal ? new Screen() : new Transcript();
+    const command = new Command(`oxide-kv ${words}`, nodeArgs, { cwd: this.directory, env }, output);
     this.#commands.push(command);
     return command;
   }
@@ -146,7 +172,7 @@ class Workplace {
 
 /** Crashes the leader in a dashboard, waits for its successor, and restarts the crashed node. */
 async function crashAndRestart(dashboard) {
-  await dashboard.press('c').waitFor(/Leader n\d crashed\. n\d took over/);
+  await dashboard.press('c').waitFor(/DEGRADED.*Leader n\d crashed\. n\d took over/s);
   await dashboard.press('r').waitFor(/HEALTHY/);
 }
 
