@@ -6,6 +6,7 @@ import { Histogram } from '../../src/lib/histogram.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { startCluster } from '../cluster/support.ts';
+import { requireLinux } from '../support/requirements.ts';
 import { LONG } from '../support/tags.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
@@ -238,6 +239,18 @@ test('/metrics has the standard metrics of Node.js, and no gauge among them is n
   const names = ['nodejs_heap_size_used_bytes', 'process_resident_memory_bytes', 'process_start_time_seconds'];
   for (const name of names) expect(samples.get(name), name).toBeGreaterThan(0);
   expect([...samples.keys()].filter((key) => /^nodejs_.*_total$/.test(key))).toEqual([]);
+});
+
+// Dashboards and alerts depend on the names, and a new release of the Prometheus client may add or change some.
+test('the metrics keep their names, types and descriptions', requireLinux(), async () => {
+  // The first scrape of a thread has no lag.
+  await fetchSamples();
+  const text = await (await fetch(`http://127.0.0.1:${server.port}/metrics`)).text();
+  const families = Array.from(
+    text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \1 (.*)$/gm),
+    ([, name, help, type]) => `${name} (${type}): ${help}\n`,
+  );
+  await expect(families.toSorted().join('')).toMatchFileSnapshot('metric-names.txt');
 });
 
 test('the CPU time counts from the start of the process, not from the first scrape', async () => {
