@@ -41,7 +41,8 @@ async function startDashboard() {
 
   const readRows = (): string[] =>
     Array.from({ length: size.rows }, (_, row) => terminal.buffer.active.getLine(row)?.translateToString(true) ?? '');
-  const waitFor = (text: string): Promise<void> => expect.poll(() => readRows().join('\n'), POLL_OPTIONS).toContain(text);
+  const waitFor = (text: string): Promise<void> =>
+    expect.poll(() => readRows().join('\n'), POLL_OPTIONS).toContain(text);
   // The dashboard erases the screen and draws it again just after its first frame.
   await until(() => hasErased);
   return { stdin, stdout, readRows, waitFor };
