@@ -96,8 +96,9 @@ class Command {
     // If this script runs in the background of a terminal, a dashboard in the same session would print plain lines.
     this.#child = spawn(process.execPath, nodeArgs, { ...options, detached: process.platform !== 'win32' });
     this.#closed = once(this.#child, 'close').then(() => (this.#isClosed = true));
-    for (const stream of [this.#child.stdout, this.#child.stderr])
+    for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream.setEncoding('utf8').on('data', (text) => output.write(text));
+    }
     // A key for a command that has ended is lost, and the next wait says why the command ended.
     this.#child.stdin.on('error', () => undefined);
   }
