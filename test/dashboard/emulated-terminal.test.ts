@@ -11,7 +11,12 @@ import { createTerminalStream } from './terminal-stream.ts';
 
 const POLL_OPTIONS = { timeout: 30_000, interval: 10 };
 const CTRL_W = '\u0017';
-const WORDS = ['漢字ｶﾞ한국', 'q\u0323\u0307', 'नमस्ते क्षत्रिय', 'น้ำ ភាសាខ្មែរ'];
+const WORDS = ['漢字ｶﾞ한국', 'q\u0323\u0307', 'नमस्ते क्षत्रिय', 'น้ำ ភាសាខ្មែរ', 'ශ්\u200dරී'];
+
+/** tmux puts the letter behind a zero-width joiner into the previous cell. The emulator gives it a cell of its own. */
+function narrowLikeTmux(text: string): string {
+  return text.replaceAll(/\u200d./gu, '');
+}
 
 /** Virtual time stands still, so only keys change the screen. */
 async function startDashboard() {
@@ -19,9 +24,9 @@ async function startDashboard() {
   const size = { cols: stdout.columns, rows: stdout.rows };
   const terminal = new headless.Terminal({ ...size, convertEol: true, allowProposedApi: true });
   let hasErased = false;
-  stdout.on('data', (bytes: Buffer) => {
-    hasErased ||= bytes.includes(`${ESC}[2J`);
-    terminal.write(bytes);
+  stdout.setEncoding('utf8').on('data', (text: string) => {
+    hasErased ||= text.includes(`${ESC}[2J`);
+    terminal.write(narrowLikeTmux(text));
   });
   const spies = [
     vi.spyOn(process, 'stdin', 'get').mockReturnValue(Object.assign(stdin, { fd: 0 as const })),
@@ -73,7 +78,7 @@ test('a line that changes behind wide and combining characters keeps no rest of 
     await waitFor('old text█');
     stdin.push(`${CTRL_W}${CTRL_W}new`);
     await waitFor('new█');
-    expect(readRows().join('\n')).toContain(`: ${word} new█`);
+    expect(readRows().join('\n')).toContain(`: ${narrowLikeTmux(word)} new█`);
     stdin.push(`${ESC}[27u`);
   }
 });

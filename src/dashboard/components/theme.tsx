@@ -8,7 +8,7 @@ import { Children, type ReactNode } from 'react';
 import type { NodeSummary, DashboardState } from '../state/dashboard-state.ts';
 import type { Tone } from '../state/event-text.ts';
 import type { Size } from '../terminal/layout.ts';
-import { addFillers } from '../terminal/text.ts';
+import { prepareForInk } from '../terminal/text.ts';
 
 /** The props of a component that is given a width and chooses its own height. */
 export type FixedWidthProps = Readonly<{ dashboard: DashboardState; width: number }>;
@@ -48,7 +48,7 @@ type SpanProps = TextProps & { readonly tone?: Tone };
 /** Draws text in the colour of a tone. Unless it is nested in other text, it takes one line and never wraps. */
 export function Span({ tone = 'plain', children, ...props }: SpanProps): ReactNode {
   const color = TONE_COLORS[tone];
-  const content = Children.map(children, (child) => (typeof child === 'string' ? addFillers(child) : child));
+  const content = Children.map(children, (child) => (typeof child === 'string' ? prepareForInk(child) : child));
   return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} children={content} />;
 }
 

@@ -9,7 +9,10 @@ import { sanitize } from '../../lib/text.ts';
 /** Longer texts are truncated, since they would not fit on the screen. */
 const CHARACTERS_MAX = 256;
 /** This private-use character takes a cell in Ink's layout, and is removed before a frame reaches the terminal. */
-export const FILLER = '\ue000';
+const FILLER = '\ue000';
+/** These sequences make a hyperlink of the text between them. They are removed too. */
+const LINK_START = '\u001b]8;;-\u0007';
+const LINK_END = '\u001b]8;;\u0007';
 
 /** These characters are two cells wide in every terminal: Han, kana, Hangul syllables, Yi and full-width forms. */
 const WIDE_RANGES =
@@ -50,12 +53,26 @@ export function makePrintable(text: string): string {
 }
 
 /**
+ * Prepares a printable text for Ink, and {@link cleanInkOutput} undoes that.
+ *
+ * Ink redraws a line from the column of its first change. Terminals differ in how they join letters and marks, so
+ * behind them that column may be wrong, and a rest of the old line would stay. Such text is therefore made a hyperlink,
+ * because Ink redraws the whole of a line that has one.
+ */
+export function prepareForInk(text: string): string {
+  // Only marks and the letters of scripts without case can be joined.
+  return /[\p{Lo}\p{M}\u200d]/u.test(text) ? LINK_START + addFillers(text) + LINK_END : text;
+}
+
+export function cleanInkOutput(output: string): string {
+  return output.replaceAll(FILLER, '').replaceAll(LINK_START, '').replaceAll(LINK_END, '');
+}
+
+/**
  * A terminal gives a cell to each letter of a grapheme such as स्ते, but Ink counts only the first letter. This
  * function adds a {@link FILLER} for each cell that Ink would miss.
  */
-export function addFillers(text: string): string {
-  // Only text with a letter of a script without case can have such a grapheme.
-  if (!/\p{Lo}/u.test(text)) return text;
+function addFillers(text: string): string {
   return Array.from(
     graphemeSegmenter.segment(text),
     ({ segment }) => segment + FILLER.repeat(measureWidth(segment.replaceAll(/^.|[\p{M}\uff9e\uff9f]/gu, ''))),
