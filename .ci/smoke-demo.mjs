@@ -12,13 +12,10 @@ import { execSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { gunzipSync } from 'node:zlib';
 import headless from '@xterm/headless';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
@@ -204,11 +201,9 @@ async function checkDemo(workplace) {
 
 async function checkLearn(workplace) {
   const [, link] = await workplace.start('learn --port 0').waitFor(/^Open (http:\S+)\s/m);
-  // `fetch` and the default agent turn on TCP keep-alive before they connect, which Wine refuses.
-  const options = { agent: false, headers: { 'accept-encoding': 'gzip' }, signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const [response] = await once(get(link, options), 'response');
-  assert.equal(response.statusCode, 200);
-  const page = gunzipSync(await buffer(response)).toString();
+  const response = await fetch(link, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  assert.equal(response.status, 200);
+  const page = await response.text();
   assert(page.includes('<title>Raft') && page.includes('<script'), `This is not the page: ${page.slice(0, 200)}`);
 }
 
