@@ -30,6 +30,7 @@ import { batch, BATCH_ITEMS_MAX, encodeBatch } from '../../src/net/peers/peer-me
 import { formatHandshake, PEER_STREAM_PATH } from '../../src/net/peers/peer-stream.ts';
 import { PROTOCOL_VERSION } from '../../src/net/peers/socket.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
+import { DISPUTE_TEXT, LATE_CHANGE_TEXT } from '../../src/net/request-kinds.ts';
 import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
 import { encodeConfig } from '../../src/raft/membership.ts';
 import { toStatusDocument } from '../../src/server/json-lines/replies.ts';
@@ -110,6 +111,13 @@ test('the requests, replies and events of the native client are as recorded', as
   };
   const trailers = JSON.stringify(createRejectionTrailers(createErrorReply('unavailable', 'stopping')));
   await expectRecorded('client-frames.txt', `${formatSamples(samples)}a rejected call: ${trailers}\n`, CLIENT_ADVICE);
+});
+
+test('the messages that clients recognize by their beginning never change, because they have no code of their own', () => {
+  // The native client decides by this text whether to repeat a change of members.
+  expect(LATE_CHANGE_TEXT).toBe('The node that took this request did not know yet');
+  // The client of `etcd://` recognizes a dispute by this one.
+  expect(DISPUTE_TEXT).toBe('The replicas hold different data, and no majority of the voters agrees');
 });
 
 // The .proto files show commands, entries and configurations only as `bytes`. Their encodings are partly written by
