@@ -78,7 +78,7 @@ describe('a client of one cluster', () => {
     await kv.set('a', '1');
     await openServerAt(spareEndpoint, green);
     await server.close();
-    const message = `No answer in time: ${getServerEndpoint(server)} and ${spareEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
+    const message = `No answer in time: ${spareEndpoint} belongs to another cluster now: if the store was restored or replaced, connect again`;
     await expect(timeouts.expireAfterFailures(4, kv.set('a', '2'))).rejects.toMatchObject({
       code: 'unavailable',
       message,
@@ -108,7 +108,7 @@ describe('a client of one cluster', () => {
     );
     await expect
       .poll(() => emitWarning.mock.calls)
-      .toContainEqual([expect.stringMatching(/^A watch keeps waiting .* belongs to another cluster now$/)]);
+      .toContainEqual([expect.stringMatching(/^A watch keeps waiting .* belongs to another cluster now: .* connect again$/)]);
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;
