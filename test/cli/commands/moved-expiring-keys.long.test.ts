@@ -3,6 +3,7 @@
  * some permanent, and deletes some. Afterwards the tests use the copy, whose leases must behave like the original ones.
  */
 
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type RemoteCluster, connectToAll } from '../../../src/client/connect.ts';
@@ -64,10 +65,10 @@ async function fill({ client }: Store): Promise<void> {
   await Promise.all([...DELETED_KEYS, ...LASTING_KEYS].map((key) => client.set(key, 'old', ONE_DAY)));
 }
 
-async function writeMeanwhile({ client }: Store): Promise<void> {
+async function writeMeanwhile({ client }: Store, permanentValue = 'new'): Promise<void> {
   await Promise.all([
     ...SET_AGAIN_KEYS.map((key) => client.set(key, 'new', ONE_DAY)),
-    ...MADE_PERMANENT_KEYS.map((key) => client.set(key, 'new')),
+    ...MADE_PERMANENT_KEYS.map((key) => client.set(key, permanentValue)),
     ...DELETED_KEYS.map((key) => client.delete(key)),
   ]);
 }
@@ -195,11 +196,12 @@ describe.each([
     const store = await startStore('a cluster');
     await fill(store);
     let writing: Promise<void> | undefined;
-    interceptLeaseQueries(() => (writing ??= writeMeanwhile(store)), true);
+    interceptLeaseQueries(() => (writing ??= writeMeanwhile(store, 'old')), true);
     const ttls = parseTtls((await runCommand(store, argv)).out);
 
     for (const key of SET_AGAIN_KEYS) expect(ttls.get(key), key).toBeGreaterThan(23 * HOUR_MS);
-    for (const key of [...MADE_PERMANENT_KEYS, ...DELETED_KEYS]) expect(ttls.get(key), key).toBe(1);
+    for (const key of MADE_PERMANENT_KEYS) expect([ttls.has(key), ttls.get(key)], key).toEqual([true, undefined]);
+    for (const key of DELETED_KEYS) expect(ttls.get(key), key).toBe(1);
   });
 
   test.each(['a cluster', 'shards'] as const)('revives no value that has expired meanwhile, in %s', async (kind) => {
@@ -244,6 +246,56 @@ describe.each([
     // The first page shows whether the cluster is a shard.
     expect(kinds).toEqual(['page', 'page', ...[...DELETED_KEYS, ...LASTING_KEYS].map(() => 'leaseTimeToLive')]);
   });
+});
+
+for (const kind of ['a cluster', 'shards', 'etcd'] as const) {
+  describe(`if ${kind} has forgotten a lease`, kind === 'etcd' ? requirePrograms('etcd') : {}, () => {
+    /** Starts a store with a pending order, which is confirmed for good before its lease is read. */
+    async function startWithOrder(): Promise<Store> {
+      const store = await startStore(kind);
+      await store.client.set('order', 'pending', ONE_DAY);
+      const confirm = async (): Promise<void> => {
+        // etcd keeps a lease that has lost its key, until it expires or is revoked.
+        const id = (await readLeaseIds(store)).get('order') ?? 0n;
+        await store.client.set('order', 'confirmed');
+        if (kind === 'etcd' && store.client instanceof StoreClient) {
+          await store.client.executeOperation({ kind: 'leaseRevoke', id });
+        }
+      };
+      interceptLeaseQueries(confirm, true);
+      return store;
+    }
+
+    test('an export fails rather than drop a key that has become permanent, and can be repeated', async () => {
+      const [store, folder] = [await startWithOrder(), temporaryDirectory()];
+      expect(await runInProcess(['export', join(folder, 'keys.jsonl'), '-e', store.endpoint])).toMatchObject({
+        code: 69,
+        err: expect.stringMatching(/"order" has changed meanwhile.*repeat the export/),
+      });
+      expect(readdirSync(folder)).toEqual([]);
+      expect((await runCommand(store, EXPORT)).out).toBe('{"key":"order","value":"confirmed"}\n');
+    });
+
+    test('a scan lists the old value of such a key as expired', async () => {
+      const { out } = await runCommand(await startWithOrder(), SCAN);
+      expect(JSON.parse(out)).toMatchObject({ key: 'order', value: 'pending', ttlMs: 1 });
+    });
+  });
+}
+
+test('scan --watch lists a key that is set again before every query, and follows it', async () => {
+  const store = await startStore('a cluster');
+  for (const key of ['busy', 'quiet']) await store.client.set(key, 'old', ONE_DAY);
+  interceptLeaseQueries(() => store.client.set('busy', 'new', ONE_DAY), true);
+
+  // The two queries cause two changes, and the second one ends the command.
+  const { out } = await runCommand(store, [...SCAN, '--watch', '--limit', '3']);
+  const lines = out.trimEnd().split('\n');
+  expect(lines.map((line) => JSON.parse(line)).map(({ key, value, ttlMs }) => [key, value, ttlMs])).toEqual([
+    ['busy', 'old', undefined],
+    ['quiet', 'old', expect.any(Number)],
+    ['busy', 'new', undefined],
+  ]);
 });
 
 /** Saves a backup while `write` runs, and starts a store on its restored directory. */
