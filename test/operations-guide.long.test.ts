@@ -406,7 +406,7 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
 
     // The temporary store still has these keys, so a second rescue must not save it.
     const repetition = await startShell(`set +e\n${recipe.replace('rescued.db', 'second.db')}\nwait`).finished;
-    expect(repetition.err).toMatch(/is one of 2 shards|is not empty/);
+    expect(repetition.err).toContain('the store is not empty');
     expect(readdirSync(folder)).not.toContain('second.db');
 
     await runWithServers(readBlock('backup').replace(/.*\n/, '').replace('backup.db', 'rescued.db'));

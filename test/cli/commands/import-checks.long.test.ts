@@ -6,9 +6,10 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ProgressLine } from '../../../src/cli/io/progress.ts';
 import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
+import { buildLockPut } from '../../../src/client/sharding/key-locks.ts';
 import { findShardIndex } from '../../../src/client/sharding/sharded.ts';
 import { StoreClient } from '../../../src/client/store-client.ts';
-import { LEASES_MAX } from '../../../src/kv/operation.ts';
+import { LEASES_MAX, type Put, createPut } from '../../../src/kv/operation.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { startCluster } from '../../cluster/support.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
@@ -229,8 +230,63 @@ describe('--rescue', () => {
     expect(await runImport(endpoint, lines + formatLine('\0shard\u00008', '7 8'))).toMatchObject({ code: 0 });
   });
 
+  test('says that a shard can lack its part of a transaction, and that the store of an earlier rescue is not empty', async () => {
+    const endpoint = await startStore(1);
+    const first = await runImport(endpoint, lines, '--rescue');
+    expect(first).toMatchObject({ code: 0, err: expect.stringContaining('can remain in part') });
+    expect(await runImport(endpoint, lines, '--rescue')).toEqual({
+      code: 1,
+      out: '',
+      err: expect.stringMatching(/the store is not empty; for --rescue, start one in a new directory\n$/),
+    });
+  });
+
+  test('says nothing of shards for the keys of a whole store', async () => {
+    expect(await runImport(await startStore(1), formatLine('a', ''), '--rescue')).toMatchObject({ code: 0, err: '' });
+  });
+
+  test('refuses the joined keys of several shards', async () => {
+    expect(await runImport(ONE_CLUSTER, lines + formatLine('\0shard\u00008', '7 8'), '--rescue')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('the keys of 2 shards; --rescue takes those of one'),
+    });
+  });
+
   test('takes neither several clusters nor a prefix', async () => {
     expect(await runImport(TWO_SHARDS, lines, '--rescue')).toMatchObject({ code: 64 });
     expect(await runImport(ONE_CLUSTER, lines, '--rescue', '--prefix', 'a')).toMatchObject({ code: 64 });
+  });
+});
+
+describe('a lock of a transaction across shards', () => {
+  const KEY = 'account/bob';
+  const [firstMarker, secondMarker] = [formatLine('\0shard\u00007', '7 8'), formatLine('\0shard\u00008', '7 8')];
+
+  function formatShard(writes: ReadonlyMap<string, Put | undefined>): string {
+    const readWriteSet = { reads: new Map([[KEY, 3]]), scans: [], writes };
+    const lock = buildLockPut({ coordinator: 'carl', number: 1, home: 8 }, KEY, readWriteSet);
+    return formatLine(lock.key, lock.value) + firstMarker + formatLine(KEY, 'old');
+  }
+
+  test.each([
+    ['a put', createPut(KEY, 'new')],
+    ['an update', { ...createPut(KEY, 'new'), ignoreLease: true }],
+    ['a deletion', undefined],
+  ])('with %s is refused by every import that would skip it', async (_name, write) => {
+    const shard = formatShard(new Map([[KEY, write]]));
+    const refusal = { code: 1, err: expect.stringMatching(/nothing was set: line 1 is a lock.*`export`.*--rescue/) };
+    for (const lines of [shard, shard + secondMarker]) {
+      expect(await runImport(ONE_CLUSTER, lines)).toMatchObject(refusal);
+      expect(await runImport(TWO_SHARDS, lines)).toMatchObject(refusal);
+      expect(await runImport(ONE_CLUSTER, lines, '--prefix', '')).toMatchObject(refusal);
+      expect(await runImport(ONE_CLUSTER, lines, '--prefix', 'account/')).toMatchObject(refusal);
+      expect(await runImport(ONE_CLUSTER, lines, '--prefix', 'user/', '--dry-run')).toMatchObject({ code: 0 });
+    }
+    expect(await runImport(ONE_CLUSTER, shard, '--rescue', '--dry-run')).toMatchObject({ code: 0 });
+  });
+
+  test('that only guards a read is skipped', async () => {
+    const result = await runImport(ONE_CLUSTER, formatShard(new Map()) + secondMarker, '--dry-run');
+    expect(result).toMatchObject({ code: 0, out: expect.stringContaining('1 key would be set; skipped 3') });
   });
 });
