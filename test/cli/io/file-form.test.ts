@@ -1,10 +1,12 @@
 /** Tests that `import` and `check` give one message with the cause for a file that does not consist of JSON lines. */
 
+import { execSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 const IMPORT = ['import', '--dry-run'];
@@ -51,4 +53,39 @@ test('import refuses a large binary value as it does any large value', async () 
     code: 1,
     err: expect.stringContaining('line 1: "value" has 5242880 bytes, expected at most'),
   });
+});
+
+const SETTINGS = { version: 25, 'shop/currency': 'EUR', 'shop/limits': { key: [1] } };
+
+test.each([
+  ['indented settings', JSON.stringify(SETTINGS, undefined, 2)],
+  ['settings on one line', JSON.stringify(SETTINGS)],
+  ['an array', JSON.stringify([RECORD])],
+  ['lines with other fields', '{"name":"a"}\n{"name":"b"}\n'],
+  ['a table', 'key,value\na,1\n'],
+  ['one assignment', 'color=blue'],
+])('import shows a valid line for %s', async (_name, content) => {
+  const { code, err } = await runOnFile(IMPORT, content);
+  expect(code).toBe(1);
+  const [, line = ''] = /A valid line is (.*)/.exec(err) ?? [];
+  expect((await runOnFile(IMPORT, line)).out).toContain('1 key would be set');
+});
+
+const SETTING_RECORDS = [
+  { key: 'version', value: '25' },
+  { key: 'shop/currency', value: 'EUR' },
+  { key: 'shop/limits', value: '{"key":[1]}' },
+];
+const SORTED_RECORD = { created: 1, ...RECORD };
+
+test.for([
+  ['settings', SETTINGS, SETTING_RECORDS],
+  ['a key', SORTED_RECORD, [SORTED_RECORD]],
+  ['an array of keys', [RECORD, RECORD], [RECORD, RECORD]],
+] as const)('the jq command of import converts %s', requirePrograms('sh', 'jq'), async ([, document, records]) => {
+  const input = `\ufeff${JSON.stringify(document, undefined, 2).replaceAll('\n', '\r\n')}`;
+  const [, command = ''] = /`(jq [^`]*)`/.exec((await runOnFile(IMPORT, input)).err) ?? [];
+  const lines = execSync(command, { input, encoding: 'utf8' });
+  expect(lines).toBe(records.map((record) => `${JSON.stringify(record)}\n`).join(''));
+  expect(await runOnFile(IMPORT, lines)).toMatchObject({ code: 0 });
 });
