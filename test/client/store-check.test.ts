@@ -1,5 +1,6 @@
 /** Tests how requests wait for the check of the store, with which `connect()` refuses a single shard. */
 
+import { isDeepStrictEqual } from 'node:util';
 import { expect, test, vi } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
@@ -10,7 +11,9 @@ import { FAKE_CLOCK, FakePort, Outcome, TIMEOUT_MS, advanceTime, useFakeTimers }
 
 useFakeTimers();
 
-/** Starts a client whose check lists the leases, and fails if there is one. */
+const LEASES_BY_VERDICT = { passes: [], 'passes for now': [1n], refuses: [1n, 2n] };
+
+/** Starts a client whose check lists the leases, and takes its verdict from their number. */
 function startCheckedClient({ atMostOnce = true } = {}) {
   const transport = new PortTransport(undefined);
   const warnings: string[] = [];
@@ -21,21 +24,23 @@ function startCheckedClient({ atMostOnce = true } = {}) {
     warn: (message) => warnings.push(message),
     checkStore: async (options) => {
       const result = await client.query({ kind: 'leases' }, options);
-      if (result.kind === 'leases' && result.ids.length > 0) throwBadRequest('Wrong store');
+      if (result.kind !== 'leases' || result.ids.length > 1) throwBadRequest('Wrong store');
+      return result.ids.length === 0;
     },
   });
   const port = new FakePort();
   transport.attach(1, port);
   transport.setLeader(1);
 
-  const reply = async (result: QueryResult): Promise<void> => {
+  const listCheckIds = (): readonly number[] =>
+    port.frames.flat().flatMap((item) => (isDeepStrictEqual(item.request, CHECK) ? item.id : []));
+  const endCheck = async (verdict: keyof typeof LEASES_BY_VERDICT): Promise<void> => {
     await advanceTime();
-    port.reply(port.lastRequest.id, { kind: 'read', confirmedBy: 'index', index: 1, result });
+    const result: QueryResult = { kind: 'leases', revision: 1, ids: LEASES_BY_VERDICT[verdict] };
+    port.reply(listCheckIds().at(-1) ?? 0, { kind: 'read', confirmedBy: 'index', index: 1, result });
     await advanceTime(1);
   };
-  const endCheck = (verdict: 'passes' | 'refuses'): Promise<void> =>
-    reply({ kind: 'leases', revision: 1, ids: verdict === 'passes' ? [] : [1n] });
-  return { client, port, warnings, endCheck };
+  return { client, port, warnings, listCheckIds, endCheck };
 }
 
 async function startWatches(port: FakePort): Promise<void> {
@@ -68,7 +73,7 @@ test('the first write opens its session during the check', async () => {
   const { client, port } = startCheckedClient({ atMostOnce: false });
   void new Outcome(client.set('a', '1'));
   await advanceTime();
-  expect(port.frames).toMatchObject([[{ request: { kind: 'openSession' } }, { request: CHECK }]]);
+  expect(port.frames).toMatchObject([[{ request: CHECK }, { request: { kind: 'openSession' } }]]);
 });
 
 test('a refusal fails all requests that wait, and is not remembered', async () => {
@@ -83,6 +88,48 @@ test('a refusal fails all requests that wait, and is not remembered', async () =
   await advanceTime();
   expect(read.state).toEqual({ value: undefined });
   expect(port.requests).toMatchObject([CHECK, CHECK, { query: { key: 'a' } }]);
+});
+
+test('each request waits for a check until the store is trusted', async () => {
+  const { client, port, endCheck } = startCheckedClient();
+  for (const verdict of ['passes for now', 'passes for now', 'passes'] as const) {
+    void new Outcome(client.get('a'));
+    await endCheck(verdict);
+  }
+  void new Outcome(client.get('b'));
+  await advanceTime();
+
+  const read = { query: { key: 'a' } };
+  expect(port.requests).toMatchObject([CHECK, read, CHECK, read, CHECK, read, { query: { key: 'b' } }]);
+});
+
+test('a trusted store is checked beside the requests, once a second, and only a refusal ends the trust', async () => {
+  const { client, port, listCheckIds, endCheck } = startCheckedClient();
+  const answerRead = async (read: Outcome): Promise<void> => {
+    await advanceTime();
+    port.reply(port.lastRequest.id, createGetReply(undefined, 1));
+    await advanceTime();
+    expect(read.state).toEqual({ value: undefined });
+  };
+  const first = new Outcome(client.get('a'));
+  await endCheck('passes');
+  await answerRead(first);
+
+  // An idle client sends nothing.
+  await advanceTime(60_000);
+  expect([listCheckIds().length, vi.getTimerCount()]).toEqual([1, 0]);
+
+  // These checks get no response, and time out.
+  for (let i = 0; i <= 120; i++) {
+    await answerRead(new Outcome(client.get('a')));
+    await advanceTime(100);
+  }
+  expect(listCheckIds()).toHaveLength(1 + 13);
+
+  await endCheck('refuses');
+  const write = new Outcome(client.set('a', '1'));
+  await endCheck('refuses');
+  expect([write.state, port.lastRequest.request]).toEqual(['bad_request', CHECK]);
 });
 
 test('each request has its own timeout, and a write that was never sent certainly had no effect', async () => {
@@ -153,4 +200,20 @@ test('a watch after a revision yields nothing before its check, and waits for th
   while (port.requests.length === attemptCount) await advanceTime(10);
   await endCheck('passes');
   expect(change.state).toMatchObject({ value: { value: { key: Buffer.from('a') } } });
+});
+
+test('a check beside a watch ends with that watch', async () => {
+  const { client, port, listCheckIds, endCheck } = startCheckedClient();
+  const changes = client.watch('a', { after: 5 })[Symbol.asyncIterator]();
+  const change = new Outcome(changes.next());
+  await startWatches(port);
+  await endCheck('passes');
+
+  await advanceTime(1000);
+  port.sendWatchEvent(1, { kind: 'changes', revision: 6, changes: [createKeyValue('a', Buffer.from('1'))] });
+  await advanceTime(1);
+  expect([change.state, listCheckIds().length]).toMatchObject([{ value: { done: false } }, 2]);
+  await changes.return?.();
+  await advanceTime(30);
+  expect(vi.getTimerCount()).toBe(0);
 });

@@ -1,8 +1,9 @@
 /** Keeps a program or a command from taking one shard for the whole store, as it would if an address were missing. */
 
-import type { Query, QueryResult } from '../../kv/operation.ts';
+import type { PageResult, Query, QueryResult } from '../../kv/operation.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
-import { createPrefixRange } from '../../lib/key-range.ts';
+import { throwBadRequest } from '../../lib/errors.ts';
+import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 import type { RequestOptions } from '../dispatcher.ts';
 import { SHARD_MARKER_PREFIX } from './reserved-keys.ts';
@@ -12,20 +13,47 @@ interface ClusterConnection {
   readonly query: (query: Query, options?: RequestOptions) => Promise<QueryResult>;
 }
 
+const MARKER_RANGE = createPrefixRange(SHARD_MARKER_PREFIX);
+
 /**
  * Returns a text such as "127.0.0.1:9001 is one of 2 shards", or undefined if the cluster is a whole store. It reads
  * the shard marker (shard-ids.ts).
  */
-export async function fetchShardText(
+export async function fetchShardText(cluster: ClusterConnection): Promise<string | undefined> {
+  return describeMarker(cluster, await readFirstKey(cluster, MARKER_RANGE));
+}
+
+/**
+ * The check of the store for a client of one cluster (see ../dispatcher.ts). Only an empty cluster becomes a shard, so
+ * one with a key of the user's is trusted. Its revision would not show that, because it may have been emptied.
+ *
+ * @throws OxideError `bad_request` if the cluster is a shard
+ */
+export async function checkIsWholeStore(
   cluster: ClusterConnection,
-  options?: RequestOptions,
-): Promise<string | undefined> {
-  const range = createPrefixRange(SHARD_MARKER_PREFIX);
+  options: RequestOptions,
+  isTrusted: boolean,
+): Promise<boolean> {
+  // The marker sorts before the keys of users, so one read finds either. It is not repeated for a value that may be large.
+  const range = isTrusted ? MARKER_RANGE : { ...MARKER_RANGE, end: undefined };
+  const page = await readFirstKey(cluster, range, options);
+  const shardText = describeMarker(cluster, page);
+  const remedy = 'Name all shards, joined with +, as in HOST:PORT+HOST:PORT';
+  if (shardText !== undefined) throwBadRequest(`${formatShardRefusal(shardText)}. ${remedy}`);
+
+  // A failed attempt to make the cluster a shard leaves a marker, and the user's keys then come after that.
+  return page.more || page.keyValues.some(({ key }) => !key.startsWith(SHARD_MARKER_PREFIX));
+}
+
+async function readFirstKey(cluster: ClusterConnection, range: KeyRange, options?: RequestOptions): Promise<PageResult> {
   const result = await cluster.query({ kind: 'page', range, revision: 0, limit: 1 }, options);
   if (result.kind !== 'page') throw createRejectionError(result);
+  return result;
+}
 
-  const [shardList = ''] = result.keyValues.map(({ value }) => toLatin1(value));
-  const shardCount = countShards(shardList);
+function describeMarker(cluster: ClusterConnection, { keyValues }: PageResult): string | undefined {
+  const marker = keyValues.find(({ key }) => key.startsWith(SHARD_MARKER_PREFIX));
+  const shardCount = marker === undefined ? 0 : countShards(toLatin1(marker.value));
   return shardCount > 1 ? `${cluster.endpoint ?? 'The cluster'} is one of ${shardCount} shards` : undefined;
 }
 

@@ -5,9 +5,10 @@
 
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
+import { StoreClient } from '../../../src/client/store-client.ts';
 import { Cluster } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { catchErrorCode, sendLine } from '../../cluster/support.ts';
@@ -193,6 +194,15 @@ describe('commands on one of two shards', () => {
     }
     expect(existsSync(file)).toBe(false);
     expect((await runCommand(['get', 'k1'])).out).toBe('k1');
+  });
+
+  test('end a watch that began before the cluster became a shard', async () => {
+    const watch = vi.spyOn(StoreClient.prototype, 'watch');
+    onTestFinished(() => watch.mockRestore());
+    const watching = runCommand(['scan', '--watch', '--limit', '1', 'k'], a);
+    await until('the listing has ended', () => watch.mock.calls.length > 0);
+    for (const key of KEYS) await runCommand(['set', key, key]);
+    expect(await watching).toEqual({ code: 1, out: '', err: expect.stringContaining(`${a} is one of 2 shards`) });
   });
 
   test('delete its own keys, but do not say that the others are missing', async () => {

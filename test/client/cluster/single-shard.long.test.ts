@@ -1,7 +1,10 @@
 /** Tests that a program which names only one shard does not take it for the store. */
 
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { once } from 'node:events';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { StoreClient } from '../../../src/client/store-client.ts';
 import { Cluster, type RemoteClient, connect, sharded } from '../../../src/index.ts';
+import { catchErrorCode } from '../../cluster/support.ts';
 import { LONG_TIMEOUT } from '../../support/client-timeouts.ts';
 
 const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
@@ -81,4 +84,63 @@ test('sharded() combines such clients, each of which goes on refusing to be used
   expect(await store.scan('k')).toHaveLength(KEYS.length);
   expect(await store.clear('count')).toBe(1);
   await expect(first.get('k1')).rejects.toMatchObject(refusal());
+});
+
+describe('a client that came before the shards', () => {
+  beforeEach(() => Promise.all(clusters.map((cluster) => cluster.reset())).then(() => undefined));
+  const joinShards = (): Promise<RemoteClient> => open(`${a}+${b}`);
+
+  test.each(Object.entries(CALLS))('is refused %s at once if it has seen no key', async (_, call) => {
+    const client = await open(a);
+    await client.get('settings');
+    await joinShards();
+    await expect(call(client)).rejects.toMatchObject(refusal());
+  });
+
+  test('is refused soon if it has seen a key, and works again once the cluster is a whole store', async () => {
+    const client = await open(a);
+    // A value of the user's does not pass for a list of shards.
+    await client.set('k1', '1 2');
+    await client.delete('k1');
+    await joinShards();
+    await expect.poll(() => catchErrorCode(client.get('k1'))).toBe('bad_request');
+    await expect(client.set('k1', 'new')).rejects.toMatchObject(refusal());
+
+    await clusters[0]?.reset();
+    expect(await client.get('k1')).toBeUndefined();
+  });
+
+  test('gets none of their changes from its watch', async () => {
+    const client = await open(a);
+    const changes = client.watch('k')[Symbol.asyncIterator]();
+    const outcome = changes.next().catch((error: unknown) => error);
+    await client.get('settings');
+    await (await joinShards()).transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
+    expect(await outcome).toMatchObject(refusal());
+  });
+
+  test('loses a lock that it has taken before it noticed them', async () => {
+    const client = await open(a);
+    await client.set('k1', '');
+    await client.delete('k1');
+    await joinShards();
+    const holdUntilLost = (signal: AbortSignal): Promise<unknown> => once(signal, 'abort');
+    // On a slow machine, the next check may have come first.
+    const outcome = await catchErrorCode(client.lock('job', holdUntilLost, { ttlMs: 1000 }));
+    expect(['none', 'bad_request']).toContain(outcome);
+  });
+
+  test.each([false, true])('stops waiting for checks once there is a key (after a failed join: %s)', async (hasFailed) => {
+    if (hasFailed) {
+      await (await open(b)).set('own', '');
+      await expect(joinShards()).rejects.toThrow('already contains keys');
+    }
+    const client = await open(a);
+    await client.set('k1', '');
+    await client.get('k1');
+
+    const query = vi.spyOn(StoreClient.prototype, 'query').mockReturnValue(new Promise(() => {}));
+    onTestFinished(() => query.mockRestore());
+    expect(await client.getText('k1')).toBe('');
+  });
 });
