@@ -108,7 +108,9 @@ describe('a client of one cluster', () => {
     );
     await expect
       .poll(() => emitWarning.mock.calls)
-      .toContainEqual([expect.stringMatching(/^A watch keeps waiting .* belongs to another cluster now: .* connect again$/)]);
+      .toContainEqual([
+        expect.stringMatching(/^A watch keeps waiting .* belongs to another cluster now: .* connect again$/),
+      ]);
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;

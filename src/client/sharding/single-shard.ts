@@ -45,7 +45,11 @@ export async function checkIsWholeStore(
   return page.more || page.keyValues.some(({ key }) => !key.startsWith(SHARD_MARKER_PREFIX));
 }
 
-async function readFirstKey(cluster: ClusterConnection, range: KeyRange, options?: RequestOptions): Promise<PageResult> {
+async function readFirstKey(
+  cluster: ClusterConnection,
+  range: KeyRange,
+  options?: RequestOptions,
+): Promise<PageResult> {
   const result = await cluster.query({ kind: 'page', range, revision: 0, limit: 1 }, options);
   if (result.kind !== 'page') throw createRejectionError(result);
   return result;

@@ -248,26 +248,26 @@ describe.each([
   });
 });
 
+/** Starts a store with a pending order, which is confirmed for good before its lease is read. */
+async function startWithOrder(kind: StoreKind): Promise<Store> {
+  const store = await startStore(kind);
+  await store.client.set('order', 'pending', ONE_DAY);
+  const confirm = async (): Promise<void> => {
+    // etcd keeps a lease that has lost its key, until it expires or is revoked.
+    const id = (await readLeaseIds(store)).get('order') ?? 0n;
+    await store.client.set('order', 'confirmed');
+    if (kind === 'etcd' && store.client instanceof StoreClient) {
+      await store.client.executeOperation({ kind: 'leaseRevoke', id });
+    }
+  };
+  interceptLeaseQueries(confirm, true);
+  return store;
+}
+
 for (const kind of ['a cluster', 'shards', 'etcd'] as const) {
   describe(`if ${kind} has forgotten a lease`, kind === 'etcd' ? requirePrograms('etcd') : {}, () => {
-    /** Starts a store with a pending order, which is confirmed for good before its lease is read. */
-    async function startWithOrder(): Promise<Store> {
-      const store = await startStore(kind);
-      await store.client.set('order', 'pending', ONE_DAY);
-      const confirm = async (): Promise<void> => {
-        // etcd keeps a lease that has lost its key, until it expires or is revoked.
-        const id = (await readLeaseIds(store)).get('order') ?? 0n;
-        await store.client.set('order', 'confirmed');
-        if (kind === 'etcd' && store.client instanceof StoreClient) {
-          await store.client.executeOperation({ kind: 'leaseRevoke', id });
-        }
-      };
-      interceptLeaseQueries(confirm, true);
-      return store;
-    }
-
     test('an export fails rather than drop a key that has become permanent, and can be repeated', async () => {
-      const [store, folder] = [await startWithOrder(), temporaryDirectory()];
+      const [store, folder] = [await startWithOrder(kind), temporaryDirectory()];
       expect(await runInProcess(['export', join(folder, 'keys.jsonl'), '-e', store.endpoint])).toMatchObject({
         code: 69,
         err: expect.stringMatching(/"order" has changed meanwhile.*repeat the export/),
@@ -277,7 +277,7 @@ for (const kind of ['a cluster', 'shards', 'etcd'] as const) {
     });
 
     test('a scan lists the old value of such a key as expired', async () => {
-      const { out } = await runCommand(await startWithOrder(), SCAN);
+      const { out } = await runCommand(await startWithOrder(kind), SCAN);
       expect(JSON.parse(out)).toMatchObject({ key: 'order', value: 'pending', ttlMs: 1 });
     });
   });

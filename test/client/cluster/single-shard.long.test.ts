@@ -86,9 +86,10 @@ test('sharded() combines such clients, each of which goes on refusing to be used
   await expect(first.get('k1')).rejects.toMatchObject(refusal());
 });
 
+const joinShards = (): Promise<RemoteClient> => open(`${a}+${b}`);
+
 describe('a client that came before the shards', () => {
   beforeEach(() => Promise.all(clusters.map((cluster) => cluster.reset())).then(() => undefined));
-  const joinShards = (): Promise<RemoteClient> => open(`${a}+${b}`);
 
   test.each(Object.entries(CALLS))('is refused %s at once if it has seen no key', async (_, call) => {
     const client = await open(a);
@@ -124,23 +125,25 @@ describe('a client that came before the shards', () => {
     await client.set('k1', '');
     await client.delete('k1');
     await joinShards();
-    const holdUntilLost = (signal: AbortSignal): Promise<unknown> => once(signal, 'abort');
     // On a slow machine, the next check may have come first.
-    const outcome = await catchErrorCode(client.lock('job', holdUntilLost, { ttlMs: 1000 }));
+    const outcome = await catchErrorCode(client.lock('job', (signal) => once(signal, 'abort'), { ttlMs: 1000 }));
     expect(['none', 'bad_request']).toContain(outcome);
   });
 
-  test.each([false, true])('stops waiting for checks once there is a key (after a failed join: %s)', async (hasFailed) => {
-    if (hasFailed) {
-      await (await open(b)).set('own', '');
-      await expect(joinShards()).rejects.toThrow('already contains keys');
-    }
-    const client = await open(a);
-    await client.set('k1', '');
-    await client.get('k1');
+  test.each([false, true])(
+    'stops waiting for checks once there is a key (after a failed join: %s)',
+    async (hasFailed) => {
+      if (hasFailed) {
+        await (await open(b)).set('own', '');
+        await expect(joinShards()).rejects.toThrow('already contains keys');
+      }
+      const client = await open(a);
+      await client.set('k1', '');
+      await client.get('k1');
 
-    const query = vi.spyOn(StoreClient.prototype, 'query').mockReturnValue(new Promise(() => {}));
-    onTestFinished(() => query.mockRestore());
-    expect(await client.getText('k1')).toBe('');
-  });
+      const query = vi.spyOn(StoreClient.prototype, 'query').mockReturnValue(new Promise(() => {}));
+      onTestFinished(() => query.mockRestore());
+      expect(await client.getText('k1')).toBe('');
+    },
+  );
 });
