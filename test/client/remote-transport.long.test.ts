@@ -202,6 +202,8 @@ describe('a client whose node is cut off from the majority', () => {
 
   test('leaves a write without a session at its node, which alone can tell the outcome', async () => {
     const { first, leader, endpoints, heldResponses, cutOff } = await openMembers();
+    // In an empty store, the write would wait for a check, and not be sent to this node at all.
+    first.data.set('a', Buffer.from('0'));
     const kv = await connect(endpoints.slice(0, 1), { atMostOnce: true });
     closeLater(kv);
     await kv.get('a');

@@ -146,6 +146,8 @@ test.each(Object.entries(FAULTS))('every protocol reports a true outcome if %s',
 
   // These writes open the sessions, without which the later writes would not reach the log.
   expect(await write()).toEqual(writers.map(() => 'done'));
+  // With these, the native clients see a key. Until then, each of their writes would first wait for a read.
+  await write();
   const commitBeforeFault = Number(getValueAtPath(await sendLine(leader.client, 'Status'), 'data', 'raft', 'commit'));
   await runFault({ cluster, leader, write, waitUntilTaken });
   await Promise.all(outcomes.values());
