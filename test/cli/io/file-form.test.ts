@@ -7,6 +7,7 @@ import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { requirePrograms } from '../../support/requirements.ts';
+import { LONG } from '../../support/tags.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 const IMPORT = ['import', '--dry-run'];
@@ -76,13 +77,14 @@ const SETTING_RECORDS = [
   { key: 'shop/currency', value: 'EUR' },
   { key: 'shop/limits', value: '{"key":[1]}' },
 ];
+const NEEDS_JQ = { ...LONG, ...requirePrograms('sh', 'jq') };
 const SORTED_RECORD = { created: 1, ...RECORD };
 
 test.for([
   ['settings', SETTINGS, SETTING_RECORDS],
   ['a key', SORTED_RECORD, [SORTED_RECORD]],
   ['an array of keys', [RECORD, RECORD], [RECORD, RECORD]],
-] as const)('the jq command of import converts %s', requirePrograms('sh', 'jq'), async ([, document, records]) => {
+] as const)('the jq command of import converts %s', NEEDS_JQ, async ([, document, records]) => {
   const input = `\ufeff${JSON.stringify(document, undefined, 2).replaceAll('\n', '\r\n')}`;
   const [, command = ''] = /`(jq [^`]*)`/.exec((await runOnFile(IMPORT, input)).err) ?? [];
   const lines = execSync(command, { input, encoding: 'utf8' });
