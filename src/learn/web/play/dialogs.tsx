@@ -161,7 +161,7 @@ function Share({ player }: PanelProps): ReactNode {
 
   return (
     <section>
-      <p>This link contains the lesson and the whole run. Nothing is uploaded.</p>
+      <p>This link contains the lesson and the whole run, and opens at this moment. Nothing is uploaded.</p>
       <input readOnly aria-label="Link" value={link} onFocus={({ target }) => target.select()} />
       <p role="status">{wrapText(status)}</p>
     </section>

@@ -35,9 +35,11 @@ export const COMMANDS_MAX = 500;
 export const RUN_MS_MAX = 900_000;
 
 /**
- * Separates the scene from the run in a shared link, as in `figure-8&okv2.….…`. A moment may follow as a third part.
+ * Separates the scene from the run in a shared link, as in `figure-8&okv2.….…`. A third part may name a moment, at which
+ * the run ends ({@link formatMoment}) or to which only the view is rewound ({@link formatViewMoment}).
  */
 export const RUN_SEPARATOR = '&';
+const VIEW_PREFIX = 'at-';
 
 const FREE_PLAY: LessonSetup = {
   ...NO_TASK,
@@ -57,11 +59,14 @@ export function trimPunctuation(fragment: string): string {
 }
 
 /**
- * Returns the scene that a fragment names, and the shared run if the fragment contains one.
+ * Returns the scene that a fragment names, the shared run if the fragment contains one, and the time to show if that run
+ * is rewound.
  *
  * @throws OxideError that says what is wrong with the link
  */
-export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
+export async function parseUrlFragment(
+  fragment: string,
+): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough; viewMs?: number }> {
   const [sceneFragment = '', runText, moment] = trimPunctuation(fragment).split(RUN_SEPARATOR, 3);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
@@ -71,10 +76,22 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     throw new OxideError('too_large', 'This run is too long for the page');
   }
 
-  return {
-    scene: hasMutant ? scene : restoreDisabledRule(scene),
-    sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment),
-  };
+  const sharedScene = hasMutant ? scene : restoreDisabledRule(scene);
+  if (moment?.startsWith(VIEW_PREFIX)) {
+    return { scene: sharedScene, sharedPlaythrough: { commands, endMs }, viewMs: parseViewMoment(moment, endMs) };
+  }
+  return { scene: sharedScene, sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment) };
+}
+
+/** Names the time that a rewound run shows, as in `at-350.5`. It is not rounded, which could show another frame. */
+export function formatViewMoment(atMs: number): string {
+  return `${VIEW_PREFIX}${atMs}`;
+}
+
+function parseViewMoment(moment: string, endMs: number): number {
+  const text = moment.slice(VIEW_PREFIX.length);
+  if (!/^\d+(?:\.\d+)?(?:e-\d+)?$/.test(text) || Number(text) > endMs) throw createMomentError(moment);
+  return Number(text);
 }
 
 /** Names a moment of a shared run, as in `2-350.5`. The time alone would not do, because a command takes no time. */
@@ -91,10 +108,12 @@ function cutPlaythrough(playthrough: Playthrough, moment: string | undefined): P
   const commands = playthrough.commands.slice(0, commandCount);
 
   const areCommandsPast = commands.length === commandCount && commands.every(({ atMs }) => atMs <= endMs);
-  if (match === null || endMs > playthrough.endMs || !areCommandsPast) {
-    throw new OxideError('bad_request', `This run has no moment "${moment.slice(0, 40)}"`);
-  }
+  if (match === null || endMs > playthrough.endMs || !areCommandsPast) throw createMomentError(moment);
   return { commands, endMs };
+}
+
+function createMomentError(moment: string): OxideError {
+  return new OxideError('bad_request', `This run has no moment "${moment.slice(0, 40)}"`);
 }
 
 /**
