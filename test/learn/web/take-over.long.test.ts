@@ -104,7 +104,7 @@ test('the cluster of the figure with switches works exactly while a majority run
     if (crashedIds.has(id)) crashedIds.delete(id);
     else crashedIds.add(id);
     await run.toggle(id);
-    const caption = describeAvailability(await run.settle());
+    const caption = describeAvailability((await run.settle()).frame);
     expect(caption).toContain(`${5 - crashedIds.size} of 5`);
     expect(caption).toContain(crashedIds.size < 3 ? 'the cluster works' : 'The cluster has stopped');
   }

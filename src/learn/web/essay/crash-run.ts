@@ -3,27 +3,37 @@
 import { defined } from '../../../lib/assert.ts';
 import type { Frame, ServerState } from '../../../sim/trace/trace.ts';
 import { parseStudentCommand, Run } from '../play/run.ts';
-import { parseUrlFragment } from '../play/scene.ts';
+import { parseUrlFragment, type Playthrough } from '../play/scene.ts';
 
 /** This much virtual time is enough for several split votes. */
 const SETTLE_MS_MAX = 3000;
 /** Without a majority, the servers get the time to try an election. More would only raise their terms. */
 const STALLED_MS = 400;
 
+/** The state of the cluster, and the moves that have led to it. */
+export interface CrashState {
+  readonly frame: Frame;
+  readonly playthrough: Playthrough;
+}
+
 /** Time passes only during a call. Calls take effect in their order, and each resolves with the state after it. */
 export class CrashRun {
   readonly #run: Promise<Run>;
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** Starts at the end of the shared run in `fragment`. */
-  constructor(fragment: string) {
+  /** Starts at the end of the shared run in `fragment`, or of `playthrough`, which then replaces that run. */
+  constructor(fragment: string, playthrough?: Playthrough) {
     this.#run = parseUrlFragment(fragment).then(({ scene, sharedPlaythrough }) =>
-      Run.start(scene, defined(sharedPlaythrough, 'shared run'), new AbortController().signal),
+      Run.start(scene, playthrough ?? defined(sharedPlaythrough, 'shared run'), new AbortController().signal),
     );
   }
 
+  readState(): Promise<CrashState> {
+    return this.#enqueue(() => Promise.resolve());
+  }
+
   /** Crashes a running server, or restarts a crashed one. */
-  toggle(id: number): Promise<Frame> {
+  toggle(id: number): Promise<CrashState> {
     return this.#enqueue(async (run) => {
       const isRunning = listRunning(getFrame(run)).some((server) => server.id === id);
       const action = parseStudentCommand(`${isRunning ? 'crash' : 'restart'} n${id}`);
@@ -33,7 +43,7 @@ export class CrashRun {
   }
 
   /** Lets the servers react, until they agree on a leader or have failed to. */
-  settle(): Promise<Frame> {
+  settle(): Promise<CrashState> {
     return this.#enqueue(async (run) => {
       const ms = hasMajority(getFrame(run)) ? SETTLE_MS_MAX : STALLED_MS;
       await run.advance(ms, () => isSettled(getFrame(run)));
@@ -45,11 +55,11 @@ export class CrashRun {
     await Promise.allSettled([this.#enqueue((run) => run.close())]);
   }
 
-  #enqueue(task: (run: Run) => Promise<void>): Promise<Frame> {
+  #enqueue(task: (run: Run) => Promise<void>): Promise<CrashState> {
     const result = this.#queue.then(async () => {
       const run = await this.#run;
       await task(run);
-      return getFrame(run);
+      return { frame: getFrame(run), playthrough: { commands: run.commands, endMs: run.nowMs } };
     });
     this.#queue = Promise.allSettled([result]);
     return result;

@@ -1,7 +1,11 @@
-/** Keeps the position of each figure with the entry of the history, so that Back, Forward and a reload return to it. */
+/**
+ * Keeps the position of each figure, and the reader's moves in it, with the entry of the history, so that Back, Forward
+ * and a reload return to them.
+ */
 
 import { useEffectEvent, useLayoutEffect } from 'react';
 import {
+  allowMissing,
   expectBoolean,
   expectFields,
   expectNatural,
@@ -10,6 +14,7 @@ import {
   tryValidate,
 } from '../../../lib/validate.ts';
 import { getEntryKey, readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
+import { PLAYTHROUGH_VALIDATOR } from '../play/scene.ts';
 import type { Playback } from './playback.tsx';
 import type { Step } from './recording.ts';
 
@@ -21,13 +26,29 @@ const POSITION_VALIDATOR = expectFields({
 });
 type FigurePosition = ReturnType<typeof POSITION_VALIDATOR>;
 
+/** The reader's crashes and restarts. Without a playthrough, the figure shows its recording. */
+const MOVES_VALIDATOR = expectFields({ playthrough: allowMissing(PLAYTHROUGH_VALIDATOR), isSettled: expectBoolean });
+export type FigureMoves = ReturnType<typeof MOVES_VALIDATOR>;
+
 export function readFigurePosition(key: string): FigurePosition | undefined {
   return tryValidate(POSITION_VALIDATOR, getValueAtPath(readEntryRecord(), 'figures', key));
 }
 
 export function storeFigurePosition(key: string, position: FigurePosition | undefined): void {
+  storeFigureField(key, position);
+}
+
+export function readFigureMoves(key: string): FigureMoves | undefined {
+  return tryValidate(MOVES_VALIDATOR, getValueAtPath(readEntryRecord(), 'figures', `${key} moves`));
+}
+
+export function storeFigureMoves(key: string, moves: FigureMoves): void {
+  storeFigureField(`${key} moves`, moves);
+}
+
+function storeFigureField(key: string, value: unknown): void {
   const { figures } = readEntryRecord();
-  updateEntryRecord({ figures: { ...(isObject(figures) && figures), [key]: position } });
+  updateEntryRecord({ figures: { ...(isObject(figures) && figures), [key]: value } });
 }
 
 /**

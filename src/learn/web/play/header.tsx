@@ -6,6 +6,7 @@ import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';
+import { getEssayPlace } from '../common/essay-address.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { getLecturePlace } from '../common/lecture-address.ts';
 import { wrapText } from '../common/prose.tsx';
@@ -55,12 +56,13 @@ export function Navigation(props: { current: string; levelNumber?: number; onSho
   const { current, levelNumber = 0, onShowLevels } = props;
   const getClassName = (part: string): string => `button quiet ${part === current ? 'current' : ''}`;
   const lecturePlace = getLecturePlace();
+  const essayPlace = current === 'essay' ? ESSAY_FRAGMENT : getEssayPlace();
   return (
     <>
       <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
         {lecturePlace === undefined ? (
-          <a className={getClassName('essay')} href={`#${ESSAY_FRAGMENT}`}>
+          <a className={getClassName('essay')} href={`#${essayPlace}`}>
             Essay
           </a>
         ) : (

@@ -1,6 +1,7 @@
 /** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
 
 import { OxideError } from '../../../lib/errors.ts';
+import { expectFields, expectList, expectNumber, expectText, type Validator } from '../../../lib/validate.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { decodeRun } from '../../../sim/virtual/run-text.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
@@ -33,6 +34,13 @@ export interface Playthrough {
 /** The maximum number of commands and the maximum duration of a run. They limit how long a replay can take. */
 export const COMMANDS_MAX = 500;
 export const RUN_MS_MAX = 900_000;
+
+/** These validate a run that the browser has stored. */
+export const TIME_VALIDATOR: Validator<number> = expectNumber(0, RUN_MS_MAX);
+export const PLAYTHROUGH_VALIDATOR: Validator<Playthrough> = expectFields({
+  commands: expectList(expectFields({ atMs: TIME_VALIDATOR, text: expectText() }), COMMANDS_MAX),
+  endMs: TIME_VALIDATOR,
+});
 
 /**
  * Separates the scene from the run in a shared link, as in `figure-8&okv2.….…`. A third part may name a moment, at which
@@ -130,6 +138,12 @@ export function listHiddenParts({ kind, name }: Scene): readonly string[] {
 export function restoreDisabledRule(scene: Scene): Scene {
   const { mutantName, ...lesson } = scene.lesson;
   return mutantName === undefined ? scene : { ...scene, lesson, badge: undefined, isRuleRestored: true };
+}
+
+/** Returns the name of the section whose figure a fragment takes over, if it does. */
+export function findTakenOverSection(fragment: string): string | undefined {
+  const [sceneFragment] = fragment.split(RUN_SEPARATOR, 1);
+  return ALL_SECTIONS.find((section) => listRuns(section).some(({ name }) => name === sceneFragment))?.name;
 }
 
 async function findScene(urlFragment: string): Promise<Scene> {

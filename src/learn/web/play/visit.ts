@@ -3,27 +3,15 @@
  * browser's history, so a link, which makes a new entry, begins anew.
  */
 
-import {
-  allowMissing,
-  expectBoolean,
-  expectFields,
-  expectList,
-  expectNatural,
-  expectNumber,
-  expectText,
-  tryValidate,
-} from '../../../lib/validate.ts';
+import { allowMissing, expectBoolean, expectFields, expectNatural, expectText, tryValidate } from '../../../lib/validate.ts';
+import { getEssayPlace, rememberEssayPlace } from '../common/essay-address.ts';
 import { readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
 import { getLecturePlace, rememberLecturePlace } from '../common/lecture-address.ts';
 import type { Player, SavedRun } from './player.ts';
-import { COMMANDS_MAX, RUN_MS_MAX } from './scene.ts';
+import { findTakenOverSection, PLAYTHROUGH_VALIDATOR, TIME_VALIDATOR } from './scene.ts';
 
-const TIME_VALIDATOR = expectNumber(0, RUN_MS_MAX);
 const RUN_VALIDATOR = expectFields({
-  playthrough: expectFields({
-    commands: expectList(expectFields({ atMs: TIME_VALIDATOR, text: expectText() }), COMMANDS_MAX),
-    endMs: TIME_VALIDATOR,
-  }),
+  playthrough: PLAYTHROUGH_VALIDATOR,
   nowMs: TIME_VALIDATOR,
   isRuleRestored: expectBoolean,
   isOwnRun: expectBoolean,
@@ -34,6 +22,7 @@ const RUN_VALIDATOR = expectFields({
 });
 const VISIT_VALIDATOR = expectFields({
   fragment: expectText(),
+  essayPlace: allowMissing(expectText()),
   lecturePlace: allowMissing(expectText()),
   run: allowMissing(RUN_VALIDATOR),
 });
@@ -55,6 +44,7 @@ export class Visit {
     const { place: _place, figures: _figures, ...record } = readEntryRecord();
     const stored = tryValidate(VISIT_VALIDATOR, record);
     const isReturn = stored?.fragment === fragment;
+    rememberEssayPlace(isReturn ? stored.essayPlace : findTakenOverSection(fragment));
     if (isReturn) rememberLecturePlace(stored.lecturePlace);
     else this.#write(undefined);
 
@@ -73,6 +63,6 @@ export class Visit {
   }
 
   #write(run: SavedRun | undefined): void {
-    updateEntryRecord({ fragment: this.#fragment, lecturePlace: getLecturePlace(), run });
+    updateEntryRecord({ fragment: this.#fragment, essayPlace: getEssayPlace(), lecturePlace: getLecturePlace(), run });
   }
 }
