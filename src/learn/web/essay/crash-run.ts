@@ -35,7 +35,7 @@ export class CrashRun {
   /** Crashes a running server, or restarts a crashed one. */
   toggle(id: number): Promise<CrashState> {
     return this.#enqueue(async (run) => {
-      const isRunning = listRunning(getFrame(run)).some((server) => server.id === id);
+      const isRunning = listRunning(run.frame).some((server) => server.id === id);
       const action = parseStudentCommand(`${isRunning ? 'crash' : 'restart'} n${id}`);
       await run.runCommand(action);
       await run.advanceToEffect(action, () => false);
@@ -45,8 +45,8 @@ export class CrashRun {
   /** Lets the servers react, until they agree on a leader or have failed to. */
   settle(): Promise<CrashState> {
     return this.#enqueue(async (run) => {
-      const ms = hasMajority(getFrame(run)) ? SETTLE_MS_MAX : STALLED_MS;
-      await run.advance(ms, () => isSettled(getFrame(run)));
+      const ms = hasMajority(run.frame) ? SETTLE_MS_MAX : STALLED_MS;
+      await run.advance(ms, () => isSettled(run.frame));
     });
   }
 
@@ -59,7 +59,7 @@ export class CrashRun {
     const result = this.#queue.then(async () => {
       const run = await this.#run;
       await task(run);
-      return { frame: getFrame(run), playthrough: { commands: run.commands, endMs: run.nowMs } };
+      return { frame: run.frame, playthrough: { commands: run.commands, endMs: run.nowMs } };
     });
     this.#queue = Promise.allSettled([result]);
     return result;
@@ -79,10 +79,6 @@ export function describeAvailability(frame: Frame): string {
 
   const consequence = leader === undefined ? 'nobody can be elected' : `n${leader.id} can finish no write`;
   return `**The cluster has stopped.** ${count}: without a majority, ${consequence}.`;
-}
-
-function getFrame({ executor }: Run): Frame {
-  return defined(executor.time.trace().at(-1), 'frame');
 }
 
 function listRunning({ servers }: Frame): readonly ServerState[] {

@@ -83,7 +83,7 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
 }
 
 function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNode {
-  const { server, frame, isStudentCode = false, hasPreVote = false } = props;
+  const { server, frame, actions = [], isStudentCode = false, hasPreVote = false } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const logEnd = findLogEnd(server);
   const state = {
@@ -107,13 +107,13 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      {!isStudentCode && <p>{formatText(describeSituation(server, frame, hasPreVote))}</p>}
+      {!isStudentCode && <p>{formatText(describeSituation(server, frame, hasPreVote, actions))}</p>}
     </>
   );
 }
 
 /** Describes what a server is doing or waiting for. */
-function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean): string {
+function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean, actions: readonly ToolAction[]): string {
   const { id, status, role, membership, votes, commitIndex, progress, exclusion } = server;
   if (status === 'crashed' && server.isWiped === true) {
     return 'Its disk was wiped, so it has also lost `currentTerm`, `votedFor` and the log.';
@@ -125,7 +125,10 @@ function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolea
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
   if (exclusion !== undefined) {
     const reason = exclusion === 'refused' ? 'so its peers refuse it' : 'and waits for its peers';
-    return `It was wiped, ${reason}. While there is a leader, \`replace n${id}\` repairs it.`;
+    const remedy = actions.some(({ command }) => command === `replace n${id}`)
+      ? `While there is a leader, \`replace n${id}\` repairs it.`
+      : 'It can return only as a new server, through a membership change (§6).';
+    return `It was wiped, ${reason}. ${remedy}`;
   }
 
   if (role === 'preCandidate') {

@@ -1,4 +1,4 @@
-/** The dialogs of the page: the list of levels, the safety properties, the glossary and the link to a run. */
+/** The dialogs of the page: the list of levels, the safety properties, the glossary, the commands and the link to a run. */
 
 import { type ReactNode, useEffect, useState } from 'react';
 import type { Frame, Violation } from '../../../sim/trace/trace.ts';
@@ -8,9 +8,10 @@ import { describeRule, PROPERTIES } from '../../lessons/rules.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { PaperReference, Paragraphs, wrapText } from '../common/prose.tsx';
 import type { Player, PlayerView } from '../play/player.ts';
+import { listStudentCommands } from '../play/run.ts';
 import type { Scene } from '../play/scene.ts';
 
-export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';
+export type DialogName = 'levels' | 'safety' | 'glossary' | 'commands' | 'share';
 
 /** The props that the header, the panels and the dialogs share. */
 export interface PanelProps {
@@ -44,6 +45,7 @@ const DIALOGS = {
   levels: ['Levels', LevelList],
   safety: ['Safety properties', Safety],
   glossary: ['Glossary and keys', Glossary],
+  commands: ['Commands', Commands],
   share: ['Share this run', Share],
 } as const;
 
@@ -64,6 +66,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
     <Dialog name={name} onClose={() => props.onDialogChange(undefined)}>
       {name === 'glossary' && <PaperReference />}
       <Content {...props} />
+      {name === 'glossary' && props.scene.kind === 'free' && <Commands title="Commands" />}
     </Dialog>
   );
 }
@@ -138,6 +141,16 @@ function Glossary(): ReactNode {
         <Paragraphs texts={[...definitions].map(([word, text]) => `**${word}**: ${text}`)} />
       </section>
     ),
+  );
+}
+
+function Commands({ title }: Partial<PanelProps> & { title?: string }): ReactNode {
+  const texts = listStudentCommands().map(({ syntax, description }) => `\`${syntax}\`: ${description}`);
+  return (
+    <section>
+      {title !== undefined && <h2>{title}</h2>}
+      <Paragraphs texts={['Type these into the line behind “More”, with any server, key or value.', ...texts]} />
+    </section>
   );
 }
 

@@ -5,7 +5,7 @@
  * the commands. Replaying also restores the clients that were waiting for a response.
  */
 
-import { at } from '../../../lib/assert.ts';
+import { at, defined } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
 import {
   type Action,
@@ -14,14 +14,14 @@ import {
   isOmittedFromCommandLog,
   performAction,
 } from '../../../script/action.ts';
-import { parseCommand } from '../../../script/commands.ts';
+import { type CommandDefinition, COMMANDS, parseCommand } from '../../../script/commands.ts';
 import { Executor } from '../../../script/executor.ts';
 import { hasResponse, waitForNextLine } from '../../../script/script.ts';
 import { mutantRegistry } from '../../../sim/mutants/index.ts';
-import type { Trace } from '../../../sim/trace/trace.ts';
+import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { VirtualCluster } from '../../../sim/virtual/virtual-cluster.ts';
-import { startLesson } from '../../lessons/lesson.ts';
+import { parseAction, startLesson } from '../../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /**
@@ -41,17 +41,31 @@ const EFFECT_MS_MAX = 10;
 const SLOW_EFFECT_MS_MAX = 100;
 const EFFECT_SLICE_MS = 0.5;
 
+const NO_MOVE_MESSAGE = 'Only commands that change the cluster are allowed here. Use the timeline to control time';
+
 /** Parses a command that changes the run, or reads one server's state. @throws OxideError for any other text */
 export function parseStudentCommand(text: string): Action {
-  const parsed = parseCommand(text);
+  const parsed = parseCommand(text, undefined, '`help` lists the commands');
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
-  if (isOmittedFromCommandLog(parsed.action) && parsed.action.kind !== 'readLocally') {
-    throw new OxideError(
-      'bad_request',
-      'Only commands that change the cluster are allowed here. Use the timeline to control time',
-    );
-  }
+  if (!isReplayable(parsed.action)) throw new OxideError('bad_request', NO_MOVE_MESSAGE);
   return parsed.action;
+}
+
+/** Lists the commands that can have an effect on the page. Its clients create no leases that could expire. */
+export function listStudentCommands(): readonly CommandDefinition[] {
+  return COMMANDS.filter(({ syntax }) => {
+    const action = parseAction(syntax);
+    return isReplayable(action) && !controlsPause(action) && action.kind !== 'expire';
+  });
+}
+
+function isReplayable(action: Action): boolean {
+  return !isOmittedFromCommandLog(action) || action.kind === 'readLocally';
+}
+
+/** Only the demo has a pause. Links may contain these commands nevertheless, so a replay must get past them. */
+function controlsPause({ kind }: Action): boolean {
+  return kind === 'pause' || kind === 'resume' || kind === 'step';
 }
 
 type RunSource = Pick<Scene, 'lesson'>;
@@ -106,6 +120,11 @@ export class Run {
     return this.executor.time.nowMs();
   }
 
+  /** The newest frame. */
+  get frame(): Frame {
+    return defined(this.executor.time.trace().at(-1), 'frame');
+  }
+
   /**
    * Executes a student's command. The response to the command may arrive later.
    *
@@ -129,13 +148,12 @@ export class Run {
    * @param mustChange whether any move without effect is refused. The caller must then discard this run.
    */
   async makeMove(action: Action, mustChange: boolean): ReturnType<Run['runCommand']> {
-    const { cluster, time } = this.executor;
+    const { cluster } = this.executor;
+    if (controlsPause(action)) throw new OxideError('bad_request', NO_MOVE_MESSAGE);
+    if (action.kind === 'expire') throw new OxideError('bad_request', 'No key on this page has a lease that could expire');
     if (action.kind === 'timeout') {
       checkHaveGreeted(action.node, this.executor, 'Let time run for a moment first');
-      const server = time
-        .trace()
-        .at(-1)
-        ?.servers.find(({ id }) => id === action.node);
+      const server = this.frame.servers.find(({ id }) => id === action.node);
       if (server?.exclusion !== undefined) {
         throw new OxideError('bad_request', `n${action.node} was wiped, so it starts no election`);
       }

@@ -2,7 +2,7 @@
  * The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands.
  */
 
-import { type ReactNode, useState } from 'react';
+import { type KeyboardEvent, type ReactNode, useState } from 'react';
 import { wrapText } from '../common/prose.tsx';
 import { chooseTranslateAttribute, type ToolAction } from '../common/tool-action.ts';
 import { MoreButton } from '../pictures/more-button.tsx';
@@ -17,7 +17,7 @@ import {
 } from './tools.ts';
 
 /** Draws those tools that the scene allows. Free play keeps the less common ones behind "More". */
-export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
+export function Toolbox({ player, scene, frame, onDialogChange }: PanelProps): ReactNode {
   const ids = frame.servers.map(({ id }) => id);
   // The order in which two servers are chosen gives the direction of their link.
   const [clickedIds, setClickedIds] = useState<readonly number[]>([]);
@@ -78,21 +78,30 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
           {drawButtons(linkActions, chosenIds.length === 2)}
         </div>
       )}
-      {isExpanded && <CommandLine onCommand={(command) => void player.runCommand(command)} />}
+      {isExpanded && <CommandLine onCommand={(command) => void player.runCommand(command)} onHelp={() => onDialogChange('commands')} />}
     </div>
   );
 }
 
-function CommandLine({ onCommand }: { onCommand: (command: string) => void }): ReactNode {
+function CommandLine({ onCommand, onHelp }: { onCommand: (command: string) => void; onHelp: () => void }): ReactNode {
+  const submit = (event: KeyboardEvent<HTMLInputElement>): void => {
+    if (event.key !== 'Enter') return;
+    // The same key would otherwise press the button that closes the help.
+    event.preventDefault();
+    const { value } = event.currentTarget;
+    if (/^(?:help|\?)$/i.test(value.trim())) onHelp();
+    else onCommand(value);
+  };
+
   return (
     <input
       aria-label="Command"
-      placeholder="Or type a command: set y 2 via n1"
+      placeholder="Or type a command; ? lists them"
       translate="no"
       autoCapitalize="off"
       spellCheck={false}
       maxLength={200}
-      onKeyDown={({ key, currentTarget }) => key === 'Enter' && onCommand(currentTarget.value)}
+      onKeyDown={submit}
     />
   );
 }

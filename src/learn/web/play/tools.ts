@@ -24,7 +24,7 @@ export function isAllowed({ lesson }: Scene, command: string): boolean {
 export function isBehindMore({ kind }: Scene, { pending }: Frame, command: string): boolean {
   if (kind === 'level') return false;
   if (command === 'release') return !pending.some(({ status }) => status === 'held');
-  return /^(?:freeze|snapshot|remove|add|power cut|hold|duplicate)\b/.test(command);
+  return /^(?:freeze|snapshot|remove|wipe|add|power cut|hold|duplicate)\b/.test(command);
 }
 
 /** Whether a command would heal links that have no fault. The page does not offer such a move. */
@@ -103,7 +103,7 @@ export function listServerActions(
     [isRunning, 'Snapshot'],
     [membership === 'learner', 'Promote'],
     [membership !== 'none', 'Remove'],
-    [scene.kind === 'level', 'Wipe'],
+    [scene.kind === 'level' || isUp || server.isWiped !== true, 'Wipe'],
     [scene.kind === 'level' || exclusion !== undefined, 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
