@@ -36,10 +36,6 @@ export class MessageControl<M> {
     );
   }
 
-  get holdFilterCount(): number {
-    return this.#holdFilters.length;
-  }
-
   /** Calls the listener with every message that is sent. */
   addListener(listener: (message: M) => void): void {
     this.#listeners = [...this.#listeners, listener];

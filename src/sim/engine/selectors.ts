@@ -133,6 +133,21 @@ export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: No
   return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
 }
 
+/**
+ * Lists each link between these nodes and each kind of message that a selector matches, with the terms if only some
+ * match. So selectors that overlap, or that name no such link, add nothing to the list.
+ */
+export function listSelectedTraffic(selectors: readonly Selector[], ids: readonly NodeId[]): readonly string[] {
+  const links = ids.flatMap((from) => ids.filter((to) => to !== from).map((to) => ({ from, to })));
+  return links.flatMap(({ from, to }) =>
+    Object.keys(MESSAGE_KIND_NAMES).flatMap((kind) => {
+      const terms = new Set(selectors.filter((each) => matchesSelector(each, from, to, kind)).map(({ term }) => term));
+      const traffic = `${kind} n${from}>n${to}`;
+      return terms.has(undefined) ? [traffic] : [...terms].map((term) => `${traffic} in term ${term}`);
+    }),
+  );
+}
+
 /** Converts a selector to a predicate on messages in flight. */
 export function createMessageFilter(selector: Selector): MessageFilter<InFlightMessage> {
   return ({ from, to, envelope }) =>

@@ -10,13 +10,12 @@ import { OxideError } from '../../../lib/errors.ts';
 import {
   type Action,
   checkHaveGreeted,
-  formatAction,
   isOmittedFromCommandLog,
   performAction,
 } from '../../../script/action.ts';
 import { type CommandDefinition, COMMANDS, parseCommand } from '../../../script/commands.ts';
 import { Executor } from '../../../script/executor.ts';
-import { hasResponse, waitForNextLine } from '../../../script/script.ts';
+import { waitForNextLine } from '../../../script/script.ts';
 import { mutantRegistry } from '../../../sim/mutants/index.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
@@ -120,6 +119,11 @@ export class Run {
     return this.executor.time.nowMs();
   }
 
+  /** See {@link VirtualCluster.heldTraffic}. */
+  get heldTraffic(): readonly string[] {
+    return this.#cluster.heldTraffic;
+  }
+
   /** The newest frame. */
   get frame(): Frame {
     return defined(this.executor.time.trace().at(-1), 'frame');
@@ -142,12 +146,8 @@ export class Run {
     return { result: pendingResult };
   }
 
-  /**
-   * Works like {@link runCommand}, but refuses a move that would do nothing in silence. A replay must not refuse those.
-   *
-   * @param mustChange whether any move without effect is refused. The caller must then discard this run.
-   */
-  async makeMove(action: Action, mustChange: boolean): ReturnType<Run['runCommand']> {
+  /** Works like {@link runCommand}, but refuses a move that would do nothing in silence. A replay must not refuse those. */
+  async makeMove(action: Action): ReturnType<Run['runCommand']> {
     const { cluster } = this.executor;
     if (controlsPause(action)) throw new OxideError('bad_request', NO_MOVE_MESSAGE);
     if (action.kind === 'expire') throw new OxideError('bad_request', 'No key on this page has a lease that could expire');
@@ -160,22 +160,7 @@ export class Run {
     }
     // A request to a node that does not exist would only time out, so the lookup refuses it.
     if (action.kind === 'request' && action.via) cluster.node(action.via);
-    if (!mustChange || hasResponse(action)) return this.runCommand(action);
-
-    const before = this.#summarizeFaults();
-    const move = await this.runCommand(action);
-    if (this.#summarizeFaults() !== before) return move;
-    throw new OxideError('bad_request', `\`${formatAction(action)}\` changes nothing at this moment`);
-  }
-
-  /** Returns a text that changes with every fault and repair, and with the load. */
-  #summarizeFaults(): string {
-    const { cluster, time, workload } = this.executor;
-    const nodes = cluster
-      .view()
-      .nodes.map(({ state, hardware, isIsolated, group }) => [state, hardware, isIsolated, group]);
-    const { servers, pending } = time.trace().at(-1) ?? {};
-    return JSON.stringify([nodes, cluster.view().links, servers, pending, workload.rate, this.#cluster.holdRuleCount]);
+    return this.runCommand(action);
   }
 
   /**
