@@ -101,8 +101,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
   test('says why a wiped server takes no part, and offers the repair instead of a timeout', async () => {
     const page = await openPage('free');
-    await page.keyboard.press('1');
-    await type(page, 'wipe n1');
+    await click(page, 'More actions');
+    await makeMoves(page, 'Wipe n1');
     expect(await readText(page, PANEL)).toContain('Its disk was wiped');
     await type(page, 'isolate n1', 'restart n1');
     expect(await readText(page, PANEL)).toMatch(/waits for its peers.*replace n1/);
@@ -115,6 +115,51 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
     await click(page, 'Replace');
     await runUntilText(page, '.feedback', 'n6 replaces n1');
+  });
+
+  test('advises no replacement in a level that does not offer one', async () => {
+    const page = await openPage('a-wiped-disk');
+    await makeMoves(page, 'Wipe n2, Crash n1, Restart n2, Restart n3');
+    await runUntilText(page, '.goal', 'Solved');
+    await click(page, 'Replay with the rule on');
+    await page.keyboard.press('2');
+    expect(await readText(page, PANEL)).toContain('It was wiped');
+    expect(await readText(page, PANEL)).not.toMatch(/replace/i);
+  });
+
+  test.each(['help', '?', ' Help '])('lists the commands of free play after "%s"', async (word) => {
+    const page = await openPage('free');
+    await type(page, 'frobnicate');
+    expect(await readText(page, '.feedback')).toContain('help lists the commands');
+
+    await page.getByLabel('Command').fill(word);
+    await page.keyboard.press('Enter');
+    await settle(page);
+    const commands = await page.locator('dialog[open] code').allInnerTexts();
+    expect(commands).toEqual(expect.arrayContaining(['wipe n1', 'transfer n1', 'get x on n1', 'release']));
+    expect(commands.filter((command) => /^(?:run|pause|step|tour|expect|expire)\b/.test(command))).toEqual([]);
+
+    await page.keyboard.press('Escape');
+    await click(page, 'Glossary and keys');
+    expect(await page.locator('dialog[open] code').allInnerTexts()).toEqual(expect.arrayContaining(commands));
+  });
+
+  test('shows the cluster, and not the diagram of a later violation, in a link from a rewound run', async () => {
+    const page = await openPage('a-wiped-disk');
+    await makeMoves(page, 'Wipe n2, Crash n1, Restart n2, Restart n3');
+    await runUntilText(page, '.goal', 'Solved');
+    for (let i = 0; i < 2; i++) await click(page, 'Step back');
+    const readTime = (each: Page): Promise<unknown> => each.getByRole('slider').getAttribute('aria-valuetext');
+    const time = await readTime(page);
+    await click(page, 'Share');
+    const link = page.getByRole('textbox', { name: 'Link' });
+    await expect.poll(() => link.inputValue()).toContain('okv');
+
+    const copy = await openPage(new URL(await link.inputValue()).hash.slice(1));
+    expect(await readTime(copy)).toBe(time);
+    expect(await copy.locator(PANEL).count()).toBe(1);
+    await copy.getByRole('slider').press('End');
+    expect(await readText(copy, 'header')).toContain('Leader Completeness violated');
   });
 
   test('names the wipes that have led to a violation', async () => {

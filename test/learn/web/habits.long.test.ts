@@ -133,6 +133,18 @@ const VIEWS: Readonly<Record<string, View>> = {
       await expectPageDownToScroll(page);
     },
   },
+  'the figure with switches': {
+    fragment: 'five-servers',
+    work: async (page) => {
+      for (const name of ['Crash n3', 'Crash n4']) await click(page, name);
+      await page.getByText('3 of 5 are running').waitFor();
+    },
+    read: (page) => page.locator('#five-servers :is(figcaption, .server-switches)').allInnerTexts(),
+    clickAndPressKey: async (page) => {
+      await click(page, 'Restart n3');
+      await expectPageDownToScroll(page);
+    },
+  },
   'the lecture': {
     fragment: 'lecture/request-vote',
     work: (page) => click(page, 'Next'),

@@ -11,7 +11,7 @@ import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { BROWSERS, type Driver, type View } from './drivers.ts';
-import { waitForFrames } from './page-probes.ts';
+import { findCenteredSection, waitForFrames } from './page-probes.ts';
 import { announce } from './teacher.ts';
 
 let port = 0;
@@ -80,6 +80,18 @@ function createReader({ press, run }: View, link: string) {
   };
 }
 
+function createClicker({ run }: View) {
+  const readText = (selector: string): Promise<unknown> =>
+    run((query) => document.querySelector(query)?.textContent ?? '', selector);
+  return {
+    click: async (selector: string): Promise<void> => {
+      await expect.poll(() => readText(selector), { message: selector }).not.toBe('');
+      await run((query) => document.querySelector<HTMLElement>(query)?.click(), selector);
+    },
+    expectText: (selector: string, text: string): Promise<void> => expect.poll(() => readText(selector)).toContain(text),
+  };
+}
+
 type Habit = (driver: Driver, reader: ReturnType<typeof createReader>) => Promise<unknown>;
 
 const HABITS: Readonly<Record<string, Habit>> = {
@@ -126,6 +138,56 @@ for (const [browserName, options, drive] of BROWSERS) {
         await reader.expectPlace(`${habitName} in ${placeName}`);
         await reader.expectTabToGoOn(`Tab after ${habitName} in ${placeName}`);
       }
+    });
+
+    test('"Essay" returns to the section that was taken over, also after a reload and from a level', async () => {
+      const driver = await drive();
+      const { click, expectText } = createClicker(driver);
+      for (const name of ['request-vote', 'serial-numbers']) {
+        await driver.open(`http://127.0.0.1:${port}/raft.html#${name}`);
+        await click(`#${name} .transport a[href]`);
+        await expectText('.lesson h1', 'Free play');
+        await driver.run(() => location.assign('#no-majority'));
+        await expectText('.goal', 'Goal');
+        await driver.go('Refresh');
+        await click('.app nav a');
+        await expect.poll(() => driver.run(findCenteredSection)).toBe(name);
+      }
+
+      // The second run of a figure has a name of its own, and a new page knows only that.
+      await driver.open(`http://127.0.0.1:${port}/`);
+      await driver.open(`http://127.0.0.1:${port}/raft.html#figure-7-rule-on`);
+      await click('.app nav a');
+      await expect.poll(() => driver.run(findCenteredSection)).toBe('figure-7');
+    });
+
+    test("the reader's crashes outlast a reload, and each entry of the history has its own", async () => {
+      const driver = await drive();
+      const { click, expectText } = createClicker(driver);
+      const toggle = (id: number): Promise<void> => click(`.server-switches button:nth-child(${id})`);
+      const expectCaption = (text: string): Promise<void> => expectText('#five-servers figcaption', text);
+      await driver.open(`http://127.0.0.1:${port}/raft.html#five-servers`);
+      await toggle(1);
+      await expectText('.server-switches', 'Restart n1');
+      // The election has yet to happen.
+      await driver.go('Refresh');
+      await expectCaption('4 of 5 are running');
+
+      await driver.run(() => location.assign('#one-server'));
+      await toggle(4);
+      await expectCaption('3 of 5 are running');
+      await driver.go('Back');
+      await expectCaption('4 of 5 are running');
+
+      // The section's button plays the recording again, which the next move continues.
+      await click('#five-servers > button');
+      await expectText('#five-servers .outcome[data-solved=true]', 'new leader');
+      await driver.go('Refresh');
+      await expectCaption('The other four elect n2');
+      await toggle(5);
+      await expectCaption('3 of 5 are running');
+      await driver.go('Refresh');
+      await expectCaption('3 of 5 are running');
     });
 
     test('a frame returns to each place, and leaves the course at its top', async () => {
