@@ -88,7 +88,8 @@ function createClicker({ run }: View) {
       await expect.poll(() => readText(selector), { message: selector }).not.toBe('');
       await run((query) => document.querySelector<HTMLElement>(query)?.click(), selector);
     },
-    expectText: (selector: string, text: string): Promise<void> => expect.poll(() => readText(selector)).toContain(text),
+    expectText: (selector: string, text: string): Promise<void> =>
+      expect.poll(() => readText(selector)).toContain(text),
   };
 }
 

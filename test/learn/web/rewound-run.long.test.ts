@@ -51,7 +51,10 @@ type Rows = readonly (readonly [moves: string, commands: string])[];
 
 const WITHOUT_EFFECT: Rows = [
   ['', 'crash n9; restart n9; freeze n9; wipe n9; timeout n9; isolate n9; disk n9 slow; clock n9 fast; cut n1>n9'],
-  ['', 'thaw n2; timeout n1; rejoin n2; disk n1 healthy; clock n1 normal; heal; heal n1>n2; restart all; load off; load 0'],
+  [
+    '',
+    'thaw n2; timeout n1; rejoin n2; disk n1 healthy; clock n1 normal; heal; heal n1>n2; restart all; load off; load 0',
+  ],
   ['', 'slow n1>n2 0ms; lossy n1>n2 0%; partition n1 | n9; set x 1 via n9; get x on n1; expire x; expire 77'],
   ['', 'promote n2; promote leader; transfer n1; transfer leader; promote n9; remove n9; replace n9; snapshot n9'],
   ['', 'hold vote n1>n9; hold from n9; hold n1>n1; hold next vote; release; drop vote; deliver vote; duplicate vote'],

@@ -113,7 +113,12 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
 }
 
 /** Describes what a server is doing or waiting for. */
-function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean, actions: readonly ToolAction[]): string {
+function describeSituation(
+  server: ServerState,
+  frame: Frame,
+  hasPreVote: boolean,
+  actions: readonly ToolAction[],
+): string {
   const { id, status, role, membership, votes, commitIndex, progress, exclusion } = server;
   if (status === 'crashed' && server.isWiped === true) {
     return 'Its disk was wiped, so it has also lost `currentTerm`, `votedFor` and the log.';

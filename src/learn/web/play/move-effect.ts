@@ -32,7 +32,8 @@ export async function checkMoveHasEffect(trial: Run, command: Action, { goals }:
     // The load would only make a long wait expensive.
     workload.stop();
     const error = await advanceToFailure(trial, result);
-    const isMoveAnyway = action.kind === 'request' && (goals.includes('refused') || hasBegunRead(action, time.trace().slice(frameCount)));
+    const isMoveAnyway =
+      action.kind === 'request' && (goals.includes('refused') || hasBegunRead(action, time.trace().slice(frameCount)));
     if (hadNoEffect(error) && !isMoveAnyway) {
       const reason = getErrorMessage(rewordRefusal(error, action, trial.frame));
       throw new OxideError('bad_request', `${text} would be refused at this moment: ${reason}`);
@@ -62,7 +63,9 @@ function hasBegunRead({ request }: Action<'request'>, frames: Trace): boolean {
   if (request.kind !== 'get') return false;
   return frames.some(({ servers, events, sent }) => {
     const leaderIds = servers.filter(({ role }) => role === 'leader').map(({ id }) => id);
-    return sent.some(isSentForClient) || events.some((each) => each.kind === 'request' && leaderIds.includes(each.server));
+    return (
+      sent.some(isSentForClient) || events.some((each) => each.kind === 'request' && leaderIds.includes(each.server))
+    );
   });
 }
 

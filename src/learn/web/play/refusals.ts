@@ -1,6 +1,6 @@
 /**
- * Says in the page's terms why a command was refused. The servers give advice to an operator, who has a command line and
- * data directories.
+ * Says in the page's terms why a command was refused. The servers give advice to an operator, who has a command line
+ * and data directories.
  */
 
 import { OxideError } from '../../../lib/errors.ts';

@@ -7,12 +7,7 @@
 
 import { at, defined } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
-import {
-  type Action,
-  checkHaveGreeted,
-  isOmittedFromCommandLog,
-  performAction,
-} from '../../../script/action.ts';
+import { type Action, checkHaveGreeted, isOmittedFromCommandLog, performAction } from '../../../script/action.ts';
 import { type CommandDefinition, COMMANDS, parseCommand } from '../../../script/commands.ts';
 import { Executor } from '../../../script/executor.ts';
 import { waitForNextLine } from '../../../script/script.ts';
@@ -150,7 +145,8 @@ export class Run {
   async makeMove(action: Action): ReturnType<Run['runCommand']> {
     const { cluster } = this.executor;
     if (controlsPause(action)) throw new OxideError('bad_request', NO_MOVE_MESSAGE);
-    if (action.kind === 'expire') throw new OxideError('bad_request', 'No key on this page has a lease that could expire');
+    if (action.kind === 'expire')
+      throw new OxideError('bad_request', 'No key on this page has a lease that could expire');
     if (action.kind === 'timeout') {
       checkHaveGreeted(action.node, this.executor, 'Let time run for a moment first');
       const server = this.frame.servers.find(({ id }) => id === action.node);

@@ -43,8 +43,8 @@ export const PLAYTHROUGH_VALIDATOR: Validator<Playthrough> = expectFields({
 });
 
 /**
- * Separates the scene from the run in a shared link, as in `figure-8&okv2.….…`. A third part may name a moment, at which
- * the run ends ({@link formatMoment}) or to which only the view is rewound ({@link formatViewMoment}).
+ * Separates the scene from the run in a shared link, as in `figure-8&okv2.….…`. A third part may name a moment, at
+ * which the run ends ({@link formatMoment}) or to which only the view is rewound ({@link formatViewMoment}).
  */
 export const RUN_SEPARATOR = '&';
 const VIEW_PREFIX = 'at-';
@@ -67,8 +67,8 @@ export function trimPunctuation(fragment: string): string {
 }
 
 /**
- * Returns the scene that a fragment names, the shared run if the fragment contains one, and the time to show if that run
- * is rewound.
+ * Returns the scene that a fragment names, the shared run if the fragment contains one, and the time to show if that
+ * run is rewound.
  *
  * @throws OxideError that says what is wrong with the link
  */

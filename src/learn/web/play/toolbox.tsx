@@ -78,7 +78,12 @@ export function Toolbox({ player, scene, frame, onDialogChange }: PanelProps): R
           {drawButtons(linkActions, chosenIds.length === 2)}
         </div>
       )}
-      {isExpanded && <CommandLine onCommand={(command) => void player.runCommand(command)} onHelp={() => onDialogChange('commands')} />}
+      {isExpanded && (
+        <CommandLine
+          onCommand={(command) => void player.runCommand(command)}
+          onHelp={() => onDialogChange('commands')}
+        />
+      )}
     </div>
   );
 }

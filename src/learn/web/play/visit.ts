@@ -3,7 +3,14 @@
  * browser's history, so a link, which makes a new entry, begins anew.
  */
 
-import { allowMissing, expectBoolean, expectFields, expectNatural, expectText, tryValidate } from '../../../lib/validate.ts';
+import {
+  allowMissing,
+  expectBoolean,
+  expectFields,
+  expectNatural,
+  expectText,
+  tryValidate,
+} from '../../../lib/validate.ts';
 import { getEssayPlace, rememberEssayPlace } from '../common/essay-address.ts';
 import { readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
 import { getLecturePlace, rememberLecturePlace } from '../common/lecture-address.ts';
