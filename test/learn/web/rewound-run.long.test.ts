@@ -14,7 +14,7 @@ afterEach(closePlayers);
 /** Tools that the page does not have: the command line, its options, data directories and the demo. */
 const FOREIGN_ADVICE = /oxide-kv|--[a-z]|director|status|demo|new one/;
 
-/** Opens free play, in which n1 leads, and makes moves. A number lets that many milliseconds pass. */
+/** Opens free play, in which n3 leads, and makes moves. A number lets that many milliseconds pass. */
 async function play(moves: string, fragment = 'free'): Promise<Player> {
   const player = await openPlayer(fragment);
   player.setPlaying(false);
@@ -26,12 +26,12 @@ async function play(moves: string, fragment = 'free'): Promise<Player> {
   return player;
 }
 
+/** Playback would skip quiet times by an amount that depends on the machine, so this replays a longer run instead. */
 async function passTime(player: Player, ms: number): Promise<void> {
-  const untilMs = player.view.nowMs + ms;
-  player.setSpeed(1);
-  player.setPlaying(true);
-  while (player.view.nowMs < untilMs) await player.tick(Math.min(100, ms));
-  player.setPlaying(false);
+  const run = defined(player.saveRun(), 'run');
+  const endMs = run.nowMs + ms;
+  const { urlFragment } = defined(player.view.scene, 'scene');
+  await player.open(urlFragment, false, { ...run, nowMs: endMs, playthrough: { ...run.playthrough, endMs } });
 }
 
 /** Gives the run a future, and goes back to the present. */
@@ -53,10 +53,10 @@ const WITHOUT_EFFECT: Rows = [
   ['', 'crash n9; restart n9; freeze n9; wipe n9; timeout n9; isolate n9; disk n9 slow; clock n9 fast; cut n1>n9'],
   [
     '',
-    'thaw n2; timeout n1; rejoin n2; disk n1 healthy; clock n1 normal; heal; heal n1>n2; restart all; load off; load 0',
+    'thaw n2; timeout n3; rejoin n2; disk n1 healthy; clock n1 normal; heal; heal n1>n2; restart all; load off; load 0',
   ],
   ['', 'slow n1>n2 0ms; lossy n1>n2 0%; partition n1 | n9; set x 1 via n9; get x on n1; expire x; expire 77'],
-  ['', 'promote n2; promote leader; transfer n1; transfer leader; promote n9; remove n9; replace n9; snapshot n9'],
+  ['', 'promote n2; promote leader; transfer n3; transfer leader; promote n9; remove n9; replace n9; snapshot n9'],
   ['', 'hold vote n1>n9; hold from n9; hold n1>n1; hold next vote; release; drop vote; deliver vote; duplicate vote'],
   ['', 'pause; step; resume; tour; run 2s; run until leader; expect leader; nonsense; crash'],
   ['crash n2', 'crash n2; freeze n2; timeout n2; snapshot n2; transfer n2; get x via n2; set x 1 via n2; get x on n2'],
@@ -66,11 +66,11 @@ const WITHOUT_EFFECT: Rows = [
   ['partition n1 n2 | n3 n4 n5', 'partition n1 n2 | n3 n4 n5'],
   ['crash all', 'crash all; power cut; crash leader; set x 1; add'],
   ['hold votes from n2', 'hold votes from n2; hold vote n2>n3; hold vote from n2 in term 2'],
-  ['snapshot n1; 100', 'snapshot n1'],
-  ['load on; 100', 'load on; promote n2; transfer n1'],
+  ['100; snapshot n1; 100', 'snapshot n1'],
+  ['load on; 100', 'load on; promote n2; transfer n3'],
   [LEARNER, 'transfer n6; timeout n6'],
   [WIPED, 'timeout n2; get x via n2; del x via n2; cas x 1 2 via n2; session set x 1 via n2; transfer n2'],
-  [NO_LEADER, 'set x 1; get x; del x; add; add learner; remove n4; replace n4; transfer n4'],
+  [NO_LEADER, 'get x; add; add learner; remove n4; replace n4; transfer n4'],
   ['wipe n1; wipe n2; wipe n3', 'reset'],
 ];
 
@@ -78,15 +78,16 @@ const WITH_EFFECT: Rows = [
   ['', 'crash n2; restart n2; freeze n2; wipe n2; timeout n2; isolate n2; disk n2 full; clock n2 fast'],
   ['', 'partition n1 | n2 n3; cut n1>n2; slow n1>n2 40ms; lossy n1>n2 50%; crash all; power cut; load on; load 50'],
   ['', 'set x 1; del x; cas x 1 2; session set x 1; get x; get x via n2; hold vote; hold vote in term 2'],
-  ['', 'add; add learner; remove n2; remove leader; replace n2; transfer n2; snapshot n1'],
+  ['', 'add; add learner; remove n2; remove leader; replace n2; transfer n2; snapshot n3'],
   ['set x 1', 'drop next; deliver next; duplicate next; hold next'],
   ['set x 1; 50', 'reset'],
-  ['crash n2; freeze n3; isolate n4; hold vote', 'restart all; thaw n3; rejoin n4; heal; release; hold votes'],
-  ['crash n1', 'set x 1; get x'],
+  ['crash n2; freeze n1; isolate n4; hold vote', 'restart all; thaw n1; rejoin n4; heal; release; hold votes'],
+  ['crash n3', 'set x 1; get x'],
   [LEARNER, 'promote n6'],
   [WIPED, 'replace n2'],
   // These wait for a majority, which the next move may bring back.
-  ['isolate n1', 'set x 1 via n1; get x via n1'],
+  ['isolate n3', 'set x 1 via n3; get x via n3'],
+  [NO_LEADER, 'set x 1'],
   ['hold appends', 'remove n2; add'],
 ];
 
@@ -152,10 +153,10 @@ describe('free play', () => {
     [WIPED, 'set x 1 via n2', 'n2 was wiped'],
     ['wipe n2; isolate n2; restart n2; 300', 'get x via n2', 'n2 was wiped'],
     ['wipe n1; wipe n2; wipe n3; restart all; 500', 'get x via n1', 'n1 was wiped'],
-    ['wipe n1; wipe n2; wipe n3; restart all; 500', 'set x 1', 'refused'],
-    ['wipe n1; wipe n2; wipe n3; restart all; 500', 'replace n1', 'refused'],
-    ['disk n2 full; disk n3 full; disk n4 full; set y 1; 500', 'set x 1', 'is full'],
-    ['disk n2 failing; set y 1; 100', 'get x via n2', 'refused'],
+    ['wipe n1; wipe n2; wipe n3; restart all; 500', 'set x 1', '(n1, n2, n3)'],
+    ['wipe n1; wipe n2; wipe n3; restart all; 500', 'replace n1', '(n1, n2, n3)'],
+    ['disk n2 full; disk n4 full; disk n5 full; set y 1; 500', 'set x 1', 'is full'],
+    ['disk n2 failing; set y 1; 100', 'get x via n2', 'its disk has failed'],
   ])("after %s, refuses %s in the page's terms", async (moves, command, text) => {
     const player = await play(`${moves}; ${command}`);
     await player.executor.time.runFor(30_000, () => player.view.lastOutcome.includes('refused'));

@@ -38,8 +38,8 @@ export async function checkMoveHasEffect(trial: Run, command: Action, { goals }:
       const reason = getErrorMessage(rewordRefusal(error, action, trial.frame));
       throw new OxideError('bad_request', `${text} would be refused at this moment: ${reason}`);
     }
-    // A command with an unknown outcome has left something behind that may still take effect.
-    if (error !== undefined) return;
+    // With an unknown outcome, a write or a change of members waits somewhere, and a later move may let it take effect.
+    if (error !== undefined && !isTransfer(action)) return;
   }
 
   if (before !== undefined && summarizeTarget(trial, action) === before) {
@@ -56,6 +56,11 @@ async function advanceToFailure(trial: Run, result: Promise<unknown>): Promise<u
   );
   await trial.advance(TRIAL_MS_MAX, () => ending !== undefined);
   return ending?.error;
+}
+
+/** A transfer leaves no entry behind. Its outcome is unknown even if its target has just crashed. */
+function isTransfer(action: Action): boolean {
+  return action.kind === 'change' && action.change.kind === 'transfer';
 }
 
 /** A read that waits for a majority is worth watching, and the student's next move may still let it succeed. */
