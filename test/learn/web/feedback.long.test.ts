@@ -149,14 +149,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await makeMoves(page, 'Wipe n2, Crash n1, Restart n2, Restart n3');
     await runUntilText(page, '.goal', 'Solved');
     for (let i = 0; i < 2; i++) await click(page, 'Step back');
-    const readTime = (each: Page): Promise<unknown> => each.getByRole('slider').getAttribute('aria-valuetext');
-    const time = await readTime(page);
+    const time = await page.getByRole('slider').getAttribute('aria-valuetext');
     await click(page, 'Share');
     const link = page.getByRole('textbox', { name: 'Link' });
     await expect.poll(() => link.inputValue()).toContain('okv');
 
     const copy = await openPage(new URL(await link.inputValue()).hash.slice(1));
-    expect(await readTime(copy)).toBe(time);
+    expect(await copy.getByRole('slider').getAttribute('aria-valuetext')).toBe(time);
     expect(await copy.locator(PANEL).count()).toBe(1);
     await copy.getByRole('slider').press('End');
     expect(await readText(copy, 'header')).toContain('Leader Completeness violated');

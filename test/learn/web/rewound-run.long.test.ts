@@ -70,7 +70,7 @@ const WITHOUT_EFFECT: Rows = [
   ['load on; 100', 'load on; promote n2; transfer n3'],
   [LEARNER, 'transfer n6; timeout n6'],
   [WIPED, 'timeout n2; get x via n2; del x via n2; cas x 1 2 via n2; session set x 1 via n2; transfer n2'],
-  [NO_LEADER, 'get x; add; add learner; remove n4; replace n4; transfer n4'],
+  [NO_LEADER, 'get x; promote n4; remove n4; transfer n4'],
   ['wipe n1; wipe n2; wipe n3', 'reset'],
 ];
 
@@ -87,7 +87,7 @@ const WITH_EFFECT: Rows = [
   [WIPED, 'replace n2'],
   // These wait for a majority, which the next move may bring back.
   ['isolate n3', 'set x 1 via n3; get x via n3'],
-  [NO_LEADER, 'set x 1'],
+  [NO_LEADER, 'set x 1; add'],
   ['hold appends', 'remove n2; add'],
 ];
 
@@ -95,12 +95,17 @@ function listCases(rows: Rows): readonly (readonly [command: string, moves: stri
   return rows.flatMap(([moves, commands]) => commands.split('; ').map((command) => [command, moves] as const));
 }
 
+function listUntried(commands: typeof COMMANDS, rows: Rows): readonly string[] {
+  const names = new Set(listCases(rows).map(([command]) => command.split(' ')[0]));
+  return commands.map(({ syntax }) => syntax).filter((syntax) => !names.has(syntax.split(' ')[0]));
+}
+
+function listMoves(player: Player): unknown {
+  return player.saveRun()?.playthrough.commands.map(({ text }) => text);
+}
+
 describe('in a rewound run', () => {
   test('every kind of command is tried without an effect, and with one if the page offers it', () => {
-    const listUntried = (commands: typeof COMMANDS, rows: Rows): readonly string[] => {
-      const names = listCases(rows).map(([command]) => command.split(' ')[0]);
-      return commands.map(({ syntax }) => syntax).filter((syntax) => !names.includes(syntax.split(' ')[0]));
-    };
     expect(listUntried(COMMANDS, WITHOUT_EFFECT)).toEqual([]);
     expect(listUntried(listStudentCommands(), WITH_EFFECT)).toEqual([]);
   });
@@ -127,7 +132,6 @@ describe('in a rewound run', () => {
     await rewind(past);
     for (const player of [present, past]) await player.runCommand(command);
 
-    const listMoves = (player: Player): unknown => player.saveRun()?.playthrough.commands.map(({ text }) => text);
     expect(past.view.notice).toBe('');
     expect(listMoves(past)).toEqual(listMoves(present));
     expect(past.view.endMs).toBeCloseTo(present.view.endMs);

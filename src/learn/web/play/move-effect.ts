@@ -3,6 +3,7 @@
  * later whether they are refused or have nothing to do, so each is first played to its end in a trial run.
  */
 
+import type { ClusterView } from '../../../cluster/view.ts';
 import { getErrorMessage, hadNoEffect, OxideError } from '../../../lib/errors.ts';
 import { type Action, formatAction, resolveLeader } from '../../../script/action.ts';
 import { hasResponse } from '../../../script/script.ts';
@@ -38,8 +39,7 @@ export async function checkMoveHasEffect(trial: Run, command: Action, { goals }:
       const reason = getErrorMessage(rewordRefusal(error, action, trial.frame));
       throw new OxideError('bad_request', `${text} would be refused at this moment: ${reason}`);
     }
-    // With an unknown outcome, a write or a change of members waits somewhere, and a later move may let it take effect.
-    if (error !== undefined && !isTransfer(action)) return;
+    if (error !== undefined && mayTakeEffectLater(action, cluster.view())) return;
   }
 
   if (before !== undefined && summarizeTarget(trial, action) === before) {
@@ -58,9 +58,17 @@ async function advanceToFailure(trial: Run, result: Promise<unknown>): Promise<u
   return ending?.error;
 }
 
-/** A transfer leaves no entry behind. Its outcome is unknown even if its target has just crashed. */
-function isTransfer(action: Action): boolean {
-  return action.kind === 'change' && action.change.kind === 'transfer';
+/**
+ * Whether a command with an unknown outcome waits at a server, so that a later move may let it take effect. A transfer
+ * has that outcome even if its target has just crashed.
+ */
+function mayTakeEffectLater(action: Action, { nodes }: ClusterView): boolean {
+  if (action.kind !== 'change') return true;
+  const { change } = action;
+  if (change.kind === 'promote') {
+    return nodes.some(({ id, memberRole }) => id === change.node && memberRole === 'learner');
+  }
+  return change.kind !== 'transfer' && change.kind !== 'snapshot';
 }
 
 /** A read that waits for a majority is worth watching, and the student's next move may still let it succeed. */

@@ -145,8 +145,9 @@ export class Run {
   async makeMove(action: Action): ReturnType<Run['runCommand']> {
     const { cluster } = this.executor;
     if (controlsPause(action)) throw new OxideError('bad_request', NO_MOVE_MESSAGE);
-    if (action.kind === 'expire')
+    if (action.kind === 'expire') {
       throw new OxideError('bad_request', 'No key on this page has a lease that could expire');
+    }
     if (action.kind === 'timeout') {
       checkHaveGreeted(action.node, this.executor, 'Let time run for a moment first');
       const server = this.frame.servers.find(({ id }) => id === action.node);
