@@ -60,7 +60,7 @@ const WITHOUT_EFFECT: Rows = [
   ['', 'hold vote n1>n9; hold from n9; hold n1>n1; hold next vote; release; drop vote; deliver vote; duplicate vote'],
   ['', 'pause; step; resume; tour; run 2s; run until leader; expect leader; nonsense; crash'],
   ['crash n2', 'crash n2; freeze n2; timeout n2; snapshot n2; transfer n2; get x via n2; set x 1 via n2; get x on n2'],
-  ['freeze n2', 'freeze n2; transfer n2'],
+  ['freeze n2', 'freeze n2; transfer n2; snapshot n2'],
   ['wipe n2', 'wipe n2'],
   ['isolate n2; cut n3>n4; disk n3 slow; clock n3 fast', 'isolate n2; cut n3>n4; disk n3 slow; clock n3 fast'],
   ['partition n1 n2 | n3 n4 n5', 'partition n1 n2 | n3 n4 n5'],

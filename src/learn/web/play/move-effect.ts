@@ -25,6 +25,14 @@ export async function checkMoveHasEffect(trial: Run, command: Action, { goals }:
   const { cluster, time, workload } = trial.executor;
   const action = resolveLeader(command, cluster.view().leader);
   const text = `\`${formatAction(action)}\``;
+  if (action.kind === 'change' && action.change.kind === 'snapshot') {
+    // The trial would come to the same end, but only after its client has waited for half a minute.
+    const { id, state } = cluster.node(action.change.node);
+    if (state === 'crashed' || state === 'frozen') {
+      throw new OxideError('bad_request', `n${id} is ${state}, so it takes no snapshot`);
+    }
+  }
+
   const frameCount = time.trace().length;
   const before = summarizeTarget(trial, action);
   const { result } = await trial.makeMove(action);
