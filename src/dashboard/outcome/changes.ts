@@ -218,10 +218,6 @@ export function isChangeOfMembers(changesById: ChangesById): boolean {
   return changesById.size > 0 && [...changesById.values()].flat().every(({ kind }) => MEMBER_CHANGES.has(kind));
 }
 
-export function includesChangeOfMembers(changesById: ChangesById | undefined): boolean {
-  return [...(changesById?.values() ?? [])].flat().some(({ kind }) => MEMBER_CHANGES.has(kind));
-}
-
 export function hasSeveralChanges(changesById: ChangesById): boolean {
   const changes = [...changesById.values()].flat();
   return changes.length > 1 || changes.some(({ peerIds }) => peerIds.length > 1);
