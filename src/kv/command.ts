@@ -39,3 +39,9 @@ export type Result =
   | { readonly kind: 'sessionExpired'; readonly id: number }
   /** The command was not applied, because the client has already acknowledged its response. */
   | { readonly kind: 'sessionRejected'; readonly id: number; readonly reason: string };
+
+/**
+ * Why the command of an entry was not executed. A `repeat` got the stored response of an earlier entry. A `stale`
+ * command came after its client had stopped waiting for it. With `no session`, the client must open another one (§8).
+ */
+export type SkipReason = 'repeat' | 'stale' | 'no session';

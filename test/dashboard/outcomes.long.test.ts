@@ -126,6 +126,45 @@ test('a change of members that follows an election at once does not take its pla
   expect((await play(5000, 'remove n1'))?.text).toMatch(/^n1 was removed\. n2 still leads/);
 });
 
+describe('an election that no fault has caused', () => {
+  /** Each step is followed by 100 ms, so the next one comes before the line has concluded anything. */
+  test.each<[steps: string[], expected: string]>([
+    [['timeout n2', 'crash n3'], 'n3 crashed. n2 still leads.'],
+    [['timeout n2', 'crash n1'], 'n1 crashed. n2 still leads.'],
+    [['transfer n2', 'remove n3'], 'n3 was removed. n2 still leads.'],
+    [['transfer n2', 'remove n1'], 'n1 was removed. n2 still leads.'],
+    [['crash n3', 'timeout n2'], 'n1 stopped leading. n2 took over'],
+    [['isolate n3', 'transfer n2'], 'n1 stopped leading. n2 took over'],
+    [['remove n3', 'transfer n2'], 'n1 stopped leading. n2 took over'],
+    [['timeout n2', 'timeout n3'], 'n2 stopped leading. n3 took over'],
+    [['restart n3', 'transfer n2'], 'n3 crashed and restarted; n1 stopped leading. n2 took over'],
+    [['cut n1>n3', 'timeout n2'], 'Leader n1 lost the link to n3; n1 stopped leading. n2 took over'],
+  ])('is not put down to the other one of %j', async (steps, expected) => {
+    const { play } = await start({ nodes: 5, extensions: [] });
+    const outcome = await play(...steps.flatMap((step) => [step, 100]));
+    expect(outcome?.text.slice(0, expected.length)).toBe(expected);
+  });
+
+  test('keeps its cause if a fault falls into it', async () => {
+    const { play } = await start({ nodes: 5, extensions: [] });
+    const outcome = await play('hold votes to n2', 'timeout n2', 50, 'crash n1', 'crash n3', 10, 'release');
+    expect(outcome?.text).toMatch(/^n1 stopped leading; n1 and n3 crashed\. n\d took over/);
+  });
+
+  test('is not put down to the fault that caused the election before it', async () => {
+    const { cluster, give, play } = await start({ nodes: 5, extensions: [], timeoutOrder: [1, 2] });
+    await give('crash n1');
+    await cluster.time.runFor(5000, () => cluster.view().leader === 2);
+    expect((await play(20, 'timeout n3'))?.text).toMatch(/^n2 stopped leading\. n3 took over in under 0\.1 s/);
+  });
+});
+
+test('a cas counts as an acknowledged write if it has swapped, and is read back', async () => {
+  const { give, play } = await start();
+  await give('cas x 3 4', 100, 'cas x 3 5', 100, 'session cas x 4 6', 100);
+  expect((await play('crash n1'))?.text).toContain('All 5 writes acknowledged by then were read back');
+});
+
 test('a hand-over by a leader that has just won is timed by itself', async () => {
   const { outcomes, give, play } = await start({ nodes: 5, timeoutOrder: [1, 2] });
   expect((await play('crash n1'))?.text).toMatch(/^Leader n1 crashed\. n2 took over/);

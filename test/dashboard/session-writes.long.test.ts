@@ -3,9 +3,13 @@
  * experiment.
  */
 
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { at } from '../../src/lib/assert.ts';
+import { getErrorMessage } from '../../src/lib/errors.ts';
+import { REQUEST_TIMEOUT_MS } from '../../src/script/executor.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { openExecutor } from '../script/open-executor.ts';
 import { until } from '../support/until.ts';
 import { PausedDemo } from './paused-demo.ts';
 
@@ -52,6 +56,57 @@ test.each([
   await demo.run('resume');
   expect(await demo.run('session cas a 0 1')).toBe('unchanged: the value is not 0');
   expect(demo.runner.executor.summary.verdict).toBe('linearizable');
+});
+
+test('a write in a session outlasts the timeout at which an ordinary write gives up', async () => {
+  const demo = await PausedDemo.start({ nodes: 3 });
+  await demo.run('resume');
+  await demo.run('session set x 1');
+  await demo.run('crash all');
+  await demo.run('restart n1');
+
+  const answer = demo.run('session cas x 1 2');
+  expect(await demo.run('set y 1')).toContain('No answer in time');
+  await demo.run('restart all');
+  expect(await answer).toBe('swapped');
+  // The retries of one wait must not push everything else out of the diagram.
+  const rows = demo.listRows();
+  expect(rows.filter((row, i) => row.includes('retries') && row === rows[i - 1])).toEqual([]);
+});
+
+test('a write in a session ends when the demo quits', async () => {
+  const demo = await PausedDemo.start({ nodes: 1 });
+  await demo.run('crash n1');
+  const answer = demo.run('session set x 1');
+  await demo.awaitViews(1);
+  await demo.runner.executor.close();
+  expect(await answer).toContain('The client was closed');
+});
+
+test('a simulated run keeps the timeout of a write in a session', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });
+  onTestFinished(() => cluster.stop());
+  const { executor, run } = openExecutor(cluster);
+  await run('crash n1');
+  const answer = run('session set x 1').catch(getErrorMessage);
+  await run(`run ${REQUEST_TIMEOUT_MS + 100}ms`);
+  expect(executor.isWaiting).toBe(false);
+  expect(await answer).toContain('No answer in time');
+});
+
+test('a write whose session the store does not know is no repeat, and is sent again in a new session', async () => {
+  const demo = await PausedDemo.start({ nodes: 1 });
+  await demo.run('resume');
+  await demo.run('session set x 1');
+  await demo.run('wipe n1');
+  await demo.run('restart n1');
+  await until('n1 leads again', () => demo.cluster.view().leader === 1);
+  expect(await demo.run('session cas x 1 2')).toContain('unchanged');
+
+  await expect.poll(() => listCasNames(demo)).toEqual([['refused cas x 1→2', 'cas x 1→2']]);
+  await expect
+    .poll(() => demo.listRows().filter((row) => row.includes('skips')))
+    .toEqual([expect.stringMatching(/^n1 skips entry \d+: it does not know the client's session$/)]);
 });
 
 test('an ordinary write is still sent once, and shows no serial number', async () => {
