@@ -39,6 +39,22 @@ export function isFollowingLeader(view: ClusterView, { id, state, status }: Node
   return status.raft.leader === view.leader && status.raft.term === view.term && !leader.silentPeers.includes(id);
 }
 
+/**
+ * Whether a node follows the leader, or only waits for the next messages on healthy links. That is so after an election
+ * and after a forced timeout, and in a pause it lasts.
+ */
+export function isInContact(view: ClusterView, node: NodeView): boolean {
+  if (isFollowingLeader(view, node)) return true;
+  const { id, state, status } = node;
+  const leader = findNode(view, view.leader)?.status;
+  if (leader === undefined || state !== 'running' || status?.storage !== 'ok' || status.local.isRefused) return false;
+
+  const hasFaultyLink = view.links.some(({ from, to }) => [id, view.leader].every((end) => end === from || end === to));
+  // A new leader lists all its peers as silent until their first replies.
+  const isSilent = leader.silentPeers.includes(id) && isOfOwnTerm(leader, 'commit');
+  return status.raft.term >= view.term && !hasFaultyLink && !isSilent;
+}
+
 /** A node that reports `full` without a full disk is only above its quota, and still votes and appends. */
 function canWriteLog({ status, hardware }: NodeView): boolean {
   return !hasStopped(status?.storage) && status?.storage !== 'exhausted' && hardware.disk !== 'full';

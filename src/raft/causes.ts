@@ -9,7 +9,10 @@ type Position = Pick<Entry, 'index' | 'term'>;
 
 /** Why a replica changed its role (Figure 4) or its term. */
 export type RoleCause =
-  /** `silentMs` is the time since this follower last heard from a leader, or undefined if it never did. */
+  /**
+   * `silentMs` is the time since this follower last heard from a leader. It is undefined if it never did, and if the
+   * timeout was forced, because that time is then no election timeout.
+   */
   | { readonly kind: 'electionTimeout'; readonly silentMs: number | undefined }
   /** In an early election, the leader `from` has refused a connection, or this node has granted `from` its pre-vote. */
   | { readonly kind: 'leaderRefused' | 'gaveWay'; readonly from: NodeId }

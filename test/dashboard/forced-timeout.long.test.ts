@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
+import { summarizeCluster, summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { at } from '../../src/lib/assert.ts';
 import { until } from '../support/until.ts';
 import { PausedDemo } from './paused-demo.ts';
@@ -60,6 +61,34 @@ describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
     await demo.run(`run until leader n${follower}`);
     expect(demo.cluster.view()).toMatchObject({ leader: follower, term: term + 1 });
   });
+});
+
+function readHealth({ cluster, runner }: PausedDemo): readonly string[] {
+  const view = cluster.view();
+  const nodes = summarizeNodes(view);
+  return [summarizeCluster(view, nodes, runner.executor).health, ...nodes.flatMap(({ faults }) => faults)];
+}
+
+test.each([
+  { mode: undefined, states: ['HEALTHY', 'HEALTHY', 'HEALTHY'] },
+  { mode: 'paperDemo', states: ['HEALTHY', 'NO LEADER', 'HEALTHY', 'HEALTHY', 'HEALTHY'] },
+] as const)('a forced timeout is no fault, and has no length, in the mode $mode', async ({ mode, states }) => {
+  const { demo, follower } = await startDemo({ electionMs: 5000 }, mode);
+  await demo.run(`timeout n${follower}`);
+  await demo.awaitNext(/Vote term/);
+  for (const [stepCount, health] of states.entries()) {
+    if (stepCount > 0) await demo.run('step');
+    await demo.awaitViews(2);
+    await expect.poll(() => readHealth(demo)).toEqual([health]);
+  }
+  expect(demo.listRows()).toContainEqual(expect.stringMatching(`^n${follower} election timeout(?::|$)`));
+});
+
+test('after a forced timeout, a node that the leader cannot reach has no contact', async () => {
+  const { demo, leader, follower } = await startDemo({ electionMs: 5000 });
+  await demo.run(`cut n${leader}>n${follower}`);
+  await demo.run(`timeout n${follower}`);
+  await expect.poll(() => readHealth(demo).toSorted()).toEqual(['DEGRADED', 'link cut', 'no contact']);
 });
 
 test('with lease reads, nobody forgets a crashed leader, and a row says why the node stays a follower', async () => {
