@@ -76,7 +76,15 @@ test.each([
   if (areFrozen) for (const port of [9101, 9102]) (await openNode(port, ports)).deliver = () => undefined;
   const third = await openNode(9103, ports);
 
-  const commands = ['set a 1', 'set a 1 --json', 'get a -e 127.0.0.1:9001', 'status', 'status --node', 'snapshot'];
+  const commands = [
+    'set a 1',
+    'set a 1 --json',
+    'get a -e 127.0.0.1:9001',
+    'get a -e localhost:9001',
+    'status',
+    'status --node',
+    'snapshot',
+  ];
   for (const command of [...commands, 'member list', 'export -', 'snapshot save -']) {
     const { code, out, err } = await runInProcess(command.split(' '));
     expect([command, code, out + err]).toEqual([
@@ -89,6 +97,10 @@ test.each([
 
   expect(await runInProcess(['set', 'a', '1', '-e', '127.0.0.1:9101'])).toMatchObject({ code: 0 });
   expect(third.writeCount).toBe(1);
+  for (const endpoint of ['localhost:9101', 'http://LOCALHOST:9101']) {
+    expect(await runInProcess(['set', 'a', '1', '-e', endpoint])).toMatchObject({ code: 0 });
+  }
+  expect(third.writeCount).toBe(3);
   expect(await runInProcess(['status', '--node', '-e', '127.0.0.1:9101'])).toMatchObject({ code: 69 });
 });
 
@@ -101,12 +113,15 @@ test.each([
   expect(start.mock.calls[0]?.[0]?.clientPorts).toEqual({ basePort });
 });
 
-test('a command for a demo that does not run never goes to the store', async () => {
-  const store = await openNode(9001, FIVE_NODES);
-  const { code, err } = await runInProcess(['set', 'a', '1', '-e', '127.0.0.1:9101']);
-  expect([code, err]).toEqual([69, expect.stringMatching(/refused\. Start one with `oxide-kv demo`\n$/)]);
-  expect(store.requests).toEqual([]);
-});
+test.each(['127.0.0.1', 'localhost'])(
+  'a command for a demo at %s that does not run never goes to the store',
+  async (host) => {
+    const store = await openNode(9001, FIVE_NODES);
+    const { code, err } = await runInProcess(['set', 'a', '1', '-e', `${host}:9101`]);
+    expect([code, err]).toEqual([69, expect.stringMatching(/refused\. Start one with `oxide-kv demo`\n$/)]);
+    expect(store.requests).toEqual([]);
+  },
+);
 
 test('commands find a store that has removed its first node', async () => {
   const second = await openNode(9002, { 2: 9002, 3: 9003 });
