@@ -16,15 +16,19 @@ import { at, defined } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { findLeader } from './oracle/comparison.ts';
 import { type Counters, Episode, type EpisodeOptions } from './oracle/episode.ts';
-import { type Input, listInputs, USER_KEYS } from './oracle/inputs.ts';
+import { FREQUENT_INPUTS, type Input, listInputs, typeCommand, USER_KEYS } from './oracle/inputs.ts';
 import type { Observation } from './oracle/sources.ts';
 
 const SEED_COUNT = process.env['EVERYTHING'] === '1' ? 8 : 1;
 const SEEDS = process.env['SEED']?.split(',').map(Number) ?? Array.from({ length: SEED_COUNT }, (_, i) => i + 1);
 /** An episode mostly waits, so several run at once. */
 const CONCURRENT_EPISODES = 3;
+/** The share of the actions that the next input follows at once. */
+const HASTE_CHANCE = 0.3;
+/** A busy machine makes fewer comparisons in an episode, so further episodes are played, up to this many rounds. */
+const ROUNDS_MAX = 4;
 
-/** A run that compares a subject less often than this has not tested it. A usual run has at least twice as many. */
+/** A run goes on until it has compared each subject this often. One round usually has at least twice as many. */
 const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   frame: 250,
   'frame with a starting node': 2,
@@ -37,11 +41,13 @@ const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   outcome: 9,
   'outcome after a snapshot': 1,
   'election of an outcome': 9,
+  'cause of a requested election': 4,
   'learner of an outcome': 1,
   'writes of an outcome': 9,
   members: 500,
   'node that is no member': 1,
   'refused node': 1,
+  'node that knows no leader': 1,
   role: 500,
   term: 500,
   index: 1000,
@@ -53,7 +59,10 @@ const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   'value of a silent replica': 1,
 };
 
-/** A comparison is abandoned if the cluster keeps changing, and the screen neither agrees with it nor stays false. */
+/**
+ * A comparison is abandoned if the cluster keeps changing, and the screen neither agrees with it nor stays false. This
+ * limit is for one round.
+ */
 const ABANDONED_COMPARISONS_MAX = 3;
 
 type Opening = (episode: Episode, leader: number, followers: readonly number[]) => Promise<void>;
@@ -152,12 +161,27 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
     await episode.type(`restart n${leader}`);
     await episode.type('restart all');
   },
+  async 'a removal follows a transfer'(episode, leader, followers) {
+    episode.pressHastily(typeCommand(`transfer n${at(followers, 0)}`));
+    // A busy machine can abort a transfer.
+    await episode.awaitSituation('the end of the transfer', () => episode.screen.uiState.notice?.isWaiting !== true);
+    await episode.type(`remove n${followers.length > 2 ? at(followers, 1) : leader}`);
+  },
+  async 'a timeout is forced on healthy links'(episode, _, followers) {
+    await episode.type('session cas apple 1 2');
+    for (const command of ['pause', `timeout n${at(followers, 0)}`, 'step', 'step', 'resume']) {
+      await episode.type(command);
+    }
+  },
   async 'the demo starts'(episode) {
     await episode.press(['w']);
   },
 };
 
-/** These openings need `--paper`, because check-quorum makes a leader step down when it is cut off. */
+/**
+ * These openings need `--paper`. Otherwise a leader steps down when it is cut off, and a forced timeout deposes no
+ * leader.
+ */
 const PAPER_OPENINGS: Readonly<Record<string, Opening>> = {
   async 'a deposed leader outlives its successor'(episode, leader) {
     await episode.press([`${leader}`, 'p']);
@@ -165,6 +189,22 @@ const PAPER_OPENINGS: Readonly<Record<string, Opening>> = {
     await episode.type('set apple missed');
     await episode.awaitSituation('a write', hasMissedWrite);
     await episode.press(['l', 'c']);
+  },
+  async 'a follower crashes after a forced election'(episode, _, followers) {
+    const [winner, victim] = followers;
+    for (const command of [
+      'pause',
+      `timeout n${winner}`,
+      `run until leader n${winner}`,
+      `crash n${victim}`,
+      'resume',
+    ]) {
+      await episode.type(command);
+    }
+  },
+  async 'a follower crashes before a forced election'(episode, _, followers) {
+    const [winner, victim] = followers;
+    for (const command of ['pause', `crash n${victim}`, `timeout n${winner}`, 'resume']) await episode.type(command);
   },
   async 'a pause keeps a long but conflicting log'(episode, leader) {
     await episode.type('load off');
@@ -218,7 +258,11 @@ async function playEpisode(
   // Most random inputs follow each other too quickly for an outcome.
   await episode.awaitSituation('an outcome', () => episode.screen.summary.outcome?.tone !== 'muted');
   await episode.awaitSituation('a comparison of that outcome', () => true);
-  for (const { chooseKeys, isEffective } of inputs) {
+  for (const [i, { chooseKeys, isEffective }] of inputs.entries()) {
+    if (isEffective && i < inputs.length - 1 && random.chance(HASTE_CHANCE)) {
+      episode.pressHastily(chooseKeys(episode.screen, random));
+      continue;
+    }
     await episode.press(chooseKeys(episode.screen, random), isEffective);
     if (!isEffective) continue;
     // A pause refuses transfers and repairs, so it should not last for the rest of the episode.
@@ -229,13 +273,18 @@ async function playEpisode(
   }
 }
 
+function listNeglectedSubjects(counters: Counters): readonly string[] {
+  const counts: Partial<Record<string, number>> = Object.fromEntries(counters);
+  return Object.entries(COUNTS_MIN).flatMap(([subject, min]) => ((counts[subject] ?? 0) < min ? subject : []));
+}
+
 async function listAllInputs(options: EpisodeOptions): Promise<readonly Input[]> {
   const episode = await Episode.start(options, new Map());
   await episode.stop();
   return listInputs(episode.screen);
 }
 
-test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout: 600_000 }, async (seed) => {
+test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout: 1_200_000 }, async (seed) => {
   const random = new Random(seed);
   const counters: Counters = new Map();
   const inputs = await listAllInputs(chooseOptions(random, 'demo'));
@@ -245,16 +294,24 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
   // The inputs are dealt to the episodes like cards, so that each is used.
   const deck = random.toShuffled(inputs).toSorted((a, b) => Number(a.isEffective) - Number(b.isEffective));
   const plans = Object.entries({ ...OPENINGS, ...PAPER_OPENINGS }).map(([name, opening], position, { length }) => {
-    const hand = random.toShuffled(deck.filter((_, card) => card % length === position));
+    const hand = random.toShuffled([...deck.filter((_, card) => card % length === position), ...FREQUENT_INPUTS]);
     const followsPaper = name in PAPER_OPENINGS || (position + seed) % 2 === 0;
     const options = chooseOptions(random, followsPaper ? 'paperDemo' : 'demo');
     return { name, opening, hand, options, choices: random.fork(name) };
   });
   const failures: string[] = [];
   const abandonedComparisons: string[] = [];
+  let playedCount = 0;
+  const needsEpisode = (): boolean => {
+    if (playedCount < plans.length) return true;
+    return (
+      failures.length === 0 && listNeglectedSubjects(counters).length > 0 && playedCount < ROUNDS_MAX * plans.length
+    );
+  };
   const playRemainingPlans = async (): Promise<void> => {
-    for (let plan = plans.shift(); plan !== undefined; plan = plans.shift()) {
-      const { name, opening, hand, options, choices } = plan;
+    while (needsEpisode()) {
+      const { name, opening, hand, options, choices } = at(plans, playedCount % plans.length);
+      playedCount += 1;
       const episode = await Episode.start(options, counters);
       const failure = await playEpisode(episode, opening, hand, choices).catch((error: unknown) => String(error));
       await episode.stop();
@@ -267,8 +324,7 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
   await Promise.all(Array.from({ length: CONCURRENT_EPISODES }, playRemainingPlans));
   if (failures.length > 0) throw new Error(failures.join('\n\n'));
 
-  const counts: Partial<Record<string, number>> = Object.fromEntries(counters);
-  const neglectedSubjects = Object.entries(COUNTS_MIN).filter(([subject, min]) => (counts[subject] ?? 0) < min);
-  expect(neglectedSubjects, `Too few comparisons: ${JSON.stringify(counts)}`).toEqual([]);
-  expect(abandonedComparisons.length, abandonedComparisons.join('\n\n')).toBeLessThanOrEqual(ABANDONED_COMPARISONS_MAX);
+  expect(listNeglectedSubjects(counters), `Too few comparisons: ${JSON.stringify([...counters])}`).toEqual([]);
+  const abandonedCountMax = ABANDONED_COMPARISONS_MAX * Math.ceil(playedCount / plans.length);
+  expect(abandonedComparisons.length, abandonedComparisons.join('\n\n')).toBeLessThanOrEqual(abandonedCountMax);
 });

@@ -25,11 +25,13 @@ export type Subject =
   | 'outcome'
   | 'outcome after a snapshot'
   | 'election of an outcome'
+  | 'cause of a requested election'
   | 'learner of an outcome'
   | 'writes of an outcome'
   | 'members'
   | 'node that is no member'
   | 'refused node'
+  | 'node that knows no leader'
   | 'role'
   | 'term'
   | 'index'
@@ -191,7 +193,19 @@ function* compareHeader(
     // A refused node knows the leader and its term, too. Only its log shows that it takes no part in replication.
     return status.raft.term === leader.raft.term && hasCommittedEntries(status, leader);
   };
-  const strayVoters = voters.filter((id) => !isFollowing(id));
+  // After an election or a forced timeout, a pause keeps a node from learning who leads. That is no fault.
+  const awaitsHeartbeat = (id: number): boolean => {
+    const status = getStatus(id);
+    if (summary.pause === undefined || leader === undefined || status?.storage !== 'ok') return false;
+    return status.raft.leader === 0 && status.raft.term >= leader.raft.term && hasCommittedEntries(status, leader);
+  };
+  const hasFault = shownNodes.some(({ faults }) => faults.some((fault) => fault !== 'no contact'));
+  for (const { id, faults } of hasFault ? [] : shownNodes) {
+    if (!awaitsHeartbeat(id) || leader?.silent_peers.includes(id) === true) continue;
+    yield compare('node that knows no leader', `the faults of n${id}`, faults, []);
+  }
+
+  const strayVoters = voters.filter((id) => !isFollowing(id) && !awaitsHeartbeat(id));
   if (header.health === 'HEALTHY') {
     yield check(
       'healthy header',

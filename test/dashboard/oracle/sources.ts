@@ -32,6 +32,7 @@ export interface PortStatus {
   };
   readonly members: readonly { readonly id: number; readonly role: string }[];
   readonly term_starts: readonly { readonly index: number; readonly term: number }[];
+  readonly silent_peers: readonly number[];
   readonly client: string;
   readonly storage: string;
   readonly problems: readonly string[];
