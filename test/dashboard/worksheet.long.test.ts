@@ -255,7 +255,11 @@ function createEditedClone(folder: string, ...edits: readonly NonNullable<Experi
 }
 
 async function playStep(student: Student, { name, actions, quotes }: Step): Promise<void> {
-  for (const action of actions) {
+  for (const [i, action] of actions.entries()) {
+    // A student would go on while a breakpoint still runs, if the words to wait for were anywhere on the screen.
+    const next = actions[i + 1];
+    if (action.text.startsWith('run until') && next?.kind === 'wait')
+      expect(student.pty.screen()).not.toContain(next.text);
     await perform(student, action);
     await sleep(student.pauseMs);
   }
