@@ -258,8 +258,9 @@ async function playStep(student: Student, { name, actions, quotes }: Step): Prom
   for (const [i, action] of actions.entries()) {
     // A student would go on while a breakpoint still runs, if the words to wait for were anywhere on the screen.
     const next = actions[i + 1];
-    if (action.text.startsWith('run until') && next?.kind === 'wait')
+    if (action.text.startsWith('run until') && next?.kind === 'wait') {
       expect(student.pty.screen()).not.toContain(next.text);
+    }
     await perform(student, action);
     await sleep(student.pauseMs);
   }
