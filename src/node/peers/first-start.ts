@@ -126,6 +126,11 @@ export class FirstStart {
     return this.#membersToMeet.length > 0 && this.#node.raft.term === 0;
   }
 
+  /** Whether some starts of this node had `--join` and others did not, and it has no term yet. */
+  get isToldToJoin(): boolean {
+    return this.#hasJoinChanged && this.#node.raft.term === 0;
+  }
+
   /** Whether this node waits for other initial members. */
   get isWaiting(): boolean {
     return this.mayReplaceRecords && this.#listAwaitedIds().length > 0;
@@ -169,8 +174,8 @@ export class FirstStart {
   }
 
   get #joiningText(): string | undefined {
-    const { options, raft, handshakes } = this.#node;
-    const isJoining = this.#hasJoinChanged && raft.term === 0 && options.memberAddressPolicy === 'needed';
+    const { options, handshakes } = this.#node;
+    const isJoining = this.isToldToJoin && options.memberAddressPolicy === 'needed';
     return isJoining && !handshakes.rejections.has('showsInStatus') ? JOINING_TEXT : undefined;
   }
 
@@ -214,7 +219,7 @@ export class FirstStart {
     const isRecorded = hello.receiverMembershipIndex === 0 && hello.isReceiverStranger !== true;
     if (isRecorded) this.#confirmations.set(from, hello.dataDirectoryId);
 
-    // An empty member takes its confirmation back when it is refused. But this hello may be a late one.
+    // An empty member takes its confirmation back when it is refused or told to join. But this hello may be a late one.
     const isWithheld = hello.isLogEmpty && hello.isReceiverStranger === true;
     if (isWithheld && this.#confirmations.delete(from)) this.#node.handshakes.askAgain(from);
 

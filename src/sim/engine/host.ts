@@ -33,7 +33,7 @@ export interface SimNodeSettings
     >,
     Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn'>,
     Pick<NodeOptions, 'scrubPace' | 'renewalIntervalMs' | 'filesAgeMs' | 'proofDelayMs' | 'isStoreNew'> {
-  /** Whether the run plays a supervisor of all nodes (see `NodeEnv.isErased`). */
+  /** Whether the run plays a supervisor of all nodes (see `NodeOptions.isSupervised`). */
   readonly isSupervised?: boolean;
   /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;

@@ -3,7 +3,8 @@
  * directory, and get their own back later. In between, nodes are killed, members change, and some run on old copies.
  *
  * 1. No acknowledged write is missing at any time. The operator avoids only the situations that the operations guide
- *    names: a copy that nobody can detect, and all initial members on empty folders that nobody has refused.
+ *    names: a copy that nobody can detect, and all initial members on empty folders that nobody has refused or told
+ *    to join.
  * 2. Stand-ins leave no trace. Once every member has its own directory, all are healthy without any remedy.
  */
 
@@ -132,6 +133,8 @@ export class StandIns {
     record('an empty folder is restarted with --join');
     this.#scheduler.node(id).joinedLater = true;
     operator.restart([id]);
+    // The step's wait lets the node take its confirmations back.
+    this.#unrefusedIds.delete(id);
   }
 
   #giveDirectoryBack(id: NodeId): void {

@@ -189,8 +189,34 @@ describe('--join', () => {
     }
   });
 
-  test('lets a node follow the first leader of the others, and vote from then on', () => {
+  test.each([3, 5])('on one of %i empty nodes keeps the others waiting, until it has a new directory', (nodes) => {
+    const network = startStore(nodes);
+    const ids = network.hosts.map(({ id }) => id);
+    for (const id of ids) network.crash(id);
+    for (const id of ids) network.wipe(id);
+    // These nodes get a confirmation from n1 before it has the option.
+    for (const id of ids.slice(0, -1)) restart(network, id);
+
+    for (const hasOption of [true, false]) {
+      network.setJoinOption(1, hasOption);
+      restart(network, 1);
+      restart(network, nodes);
+      expectNoTerm(network, ids);
+      for (const id of ids.slice(1)) expect(listProblems(network, id)).toMatch(/waits for n1: .* See the status of/);
+    }
+
+    startOnEmptyFolder(network, 1);
+    network.submitAndWait(network.runUntilElected().id, WRITE);
+    settle(network);
+    expectHealth(network);
+  });
+
+  test('lets a node follow the leader of a store that has begun with its help, and vote from then on', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, isStoreNew: false });
+    network.run(20);
+    expect(network.host(1).runningNode.summary.term).toBe(0);
+    network.crash(1);
+    network.runUntilElected();
     network.setJoinOption(1, true);
     restart(network, 1);
     const leader = network.runUntilElected().id;
