@@ -69,6 +69,7 @@ function classifyError(error: unknown): ErrorReport {
     const { exitCode, code, message } = error;
     return { exitCode, code, message };
   }
+  if (error instanceof UnsafeDiskError) return { exitCode: EXIT.usage, code: error.code, message: error.message };
   if (error instanceof OxideError) {
     return { exitCode: EXIT.failed, code: error.code, message: formatErrorMessage(error) };
   }
@@ -99,7 +100,6 @@ const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
  * An error from another thread has lost its class, so bugs are recognized by the error's name.
  */
 export function convertStartError(error: unknown): unknown {
-  if (error instanceof UnsafeDiskError) return new CommandError(error.code, error.message, { exitCode: EXIT.usage });
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError) return error;
   if (!(error instanceof Error) || BUG_ERROR_NAMES.has(error.name)) return error;
   return new CommandError('start_failed', error.message, { cause: error });

@@ -20,7 +20,7 @@ export class StartError extends Error {
 /** A client port is taken or blocked, and only `strict` keeps the cluster from moving to other ports. */
 export class BlockedPortError extends OxideError {}
 
-/** A server was to begin a store on a disk that cannot make it durable. Starting it again does not help. */
+/** A store was to begin on a disk that cannot make it durable. Trying again does not help. */
 export class UnsafeDiskError extends OxideError {}
 
 /**

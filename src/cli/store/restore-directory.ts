@@ -7,6 +7,7 @@
 import { lstatSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { DirectoryLock, RESTORED_NAME_PATTERN, RESTORE_STAGING_NAME } from '../../cluster/directory/directory-lock.ts';
+import { rejectUnsafeDisk } from '../../cluster/directory/disk-kind.ts';
 import { isIgnoredInNewDirectory } from '../../storage/data-directory.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../../storage/fs.ts';
 import { CommandError } from '../failure.ts';
@@ -41,6 +42,7 @@ function isOccupied(directory: string): boolean {
  * store.
  */
 export async function fillRestoreDirectory<T>(directory: string, build: (staging: string) => Promise<T>): Promise<T> {
+  rejectUnsafeDisk(directory, '--data');
   const lock = await DirectoryLock.takeForRestore(directory);
   try {
     // A store may have been started there since the first check.

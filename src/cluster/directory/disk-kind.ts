@@ -1,9 +1,10 @@
 /** Detects whether other machines may use the disk of a directory, and whether that disk can sync directories. */
 
 import { execFileSync } from 'node:child_process';
-import { readFileSync, statSync, statfsSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { syncDirectory } from '../../storage/fs.ts';
+import { dirname } from 'node:path';
+import { NodeFileSystem, removeEmptyDirectory, syncDirectory } from '../../storage/fs.ts';
 import { UnsafeDiskError } from '../start-error.ts';
 
 /**
@@ -56,13 +57,26 @@ export function checkDirectorySync(path: string): string | undefined {
 }
 
 /**
- * Keeps a server from beginning a store in `path`, if its disk cannot sync directories. Call it before anything is
- * written there, so that the next start does not find an existing store.
+ * Keeps a store from beginning in `path`, if its disk cannot sync directories. Call it before anything is written
+ * there, so that the next start does not find an existing store. A missing directory is created, and is removed again
+ * if it is refused.
+ *
+ * @param option the option with which the user has chosen the path
  */
-export function rejectUnsafeDisk(path: string): void {
+export function rejectUnsafeDisk(path: string, option: '--data' | 'dataDir'): void {
+  const missingPaths = listMissingDirectories(path);
+  new NodeFileSystem().makeDirectory(path);
   const warning = checkDirectorySync(path);
   if (warning === undefined) return;
-  throw new UnsafeDiskError('storage_failed', `${warning}. To begin a store, give --data a directory on a local disk`);
+
+  for (const missingPath of missingPaths) removeEmptyDirectory(missingPath);
+  const remedy = `To begin a store, give ${option} a directory on a local disk`;
+  throw new UnsafeDiskError('storage_failed', `${warning}. ${remedy}`);
+}
+
+/** Lists `path` and its parents as far as they do not exist, innermost first. */
+function listMissingDirectories(path: string): readonly string[] {
+  return existsSync(path) || dirname(path) === path ? [] : [path, ...listMissingDirectories(dirname(path))];
 }
 
 function isLocal(path: string, device: number): boolean {
