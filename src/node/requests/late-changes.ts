@@ -1,11 +1,12 @@
 /**
  * Keeps a membership change from taking effect after its client has given up on it. A change has no session. If the
  * network or a hanging node holds a removal back, the client repeats the removal elsewhere, and may then add the member
- * again. The old request would remove that new member.
+ * again. The old request would remove that new member. Likewise, an old addition would bring a removed member back.
  *
- * So a change says how far its sender knew the log, and the leader refuses the change if the member was added after
- * that. Our client sends a read index. The other protocols have no field for it, so the node that takes the change adds
- * its own index, which covers a hang of that node, but no delay in the network.
+ * So a change says how far its sender knew the log. The leader refuses the change if the member was added after that,
+ * and an addition also if the member may have been removed after that. Our client sends a read index. The other
+ * protocols have no field for it, so the node that takes the change adds its own index, which covers a hang of that
+ * node, but no delay in the network.
  */
 
 import { type ErrorReply, type LeaderRequest, createErrorReply } from '../../net/protocol.ts';
@@ -66,9 +67,19 @@ export class LateChanges {
 
   /** Returns the leader's refusal of a late change. A client that still waits may simply try again. */
   findRejection({ changes, knownIndex = Infinity }: ChangeRequest): ErrorReply | undefined {
-    const lateChange = changes.find(({ node }) => this.#node.raft.log.findLastAddition(node) > knownIndex);
-    if (lateChange === undefined) return undefined;
-    const problem = `${LATE_CHANGE_TEXT} that node ${lateChange.node} was added`;
-    return createErrorReply('unavailable', `${problem}; check the members, and try again at another node`);
+    const { log } = this.#node.raft;
+    for (const { kind, node } of changes) {
+      if (log.findLastAddition(node) > knownIndex) return createLateReply(`that node ${node} was added`);
+      const isAddition = kind === 'add' || kind === 'addLearner';
+      if (isAddition && log.findLastRemoval(node) > knownIndex) {
+        return createLateReply(`of entries that may have removed node ${node}`);
+      }
+    }
+    return undefined;
   }
+}
+
+function createLateReply(missedText: string): ErrorReply {
+  const problem = `${LATE_CHANGE_TEXT} ${missedText}`;
+  return createErrorReply('unavailable', `${problem}; check the members, and try again at another node`);
 }

@@ -11,8 +11,9 @@ import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
-import type { NodeId } from '../../raft/entry.ts';
+import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import { type Config, isVoter, listMembers } from '../../raft/membership.ts';
+import type { Observation } from '../engine/host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';
 import type { RunState } from './run-state.ts';
@@ -105,18 +106,35 @@ export class Operator {
   /** Removes a member, without stopping it. */
   remove(id: NodeId): void {
     this.announce(`n${id} is removed`);
+    const knownIndex = this.#leaderState?.commit ?? 0;
     this.#submitUntil({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, () => {
       const config = this.#committedConfig;
       return config !== undefined && !listMembers(config).includes(id);
     });
     this.members = exclude(this.members, [id]);
     this.wait(1);
+    if (this.#random.chance(0.5)) this.#deliverLateAddition(id, knownIndex);
+  }
+
+  /** Lets an addition arrive that the network has held back since before the removal, perhaps after a compaction. */
+  #deliverLateAddition(id: NodeId, knownIndex: LogIndex): void {
+    const { leader } = this.#scheduler;
+    if (leader === 0) return;
+    if (this.#random.chance(0.5)) this.submit(leader, { kind: 'compact' });
+
+    const changes = [{ kind: 'add', node: id, address: '' }] as const;
+    const reply = this.submit(leader, { kind: 'changeMembers', changes, knownIndex });
+    if (reply?.kind === 'ok') fail('exactly once', `${this.#situation}, but a delayed addition brings it back`);
+  }
+
+  get #leaderState(): Observation['raft'] | undefined {
+    const { leader } = this.#scheduler;
+    return leader === 0 ? undefined : this.#scheduler.node(leader).observation?.raft;
   }
 
   /** The leader's configuration, unless a change is in progress. */
   get #committedConfig(): Config | undefined {
-    const { leader } = this.#scheduler;
-    const raft = leader === 0 ? undefined : this.#scheduler.node(leader).observation?.raft;
+    const raft = this.#leaderState;
     return raft !== undefined && isConfigSettled(raft) ? raft.config : undefined;
   }
 

@@ -1,17 +1,24 @@
-/** Tests that a membership change which a hanging node has held back does not undo a later one. */
+/** Tests that a membership change which a hanging node or the network has held back does not undo a later one. */
 
 import { expect, test } from 'vitest';
-import type { Request } from '../../../src/net/protocol.ts';
+import { createPut } from '../../../src/kv/operation.ts';
+import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { type MemberChange, listMembers } from '../../../src/raft/membership.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 
 const HANG_MS = 5000;
+const WRITE = createWriteRequest(createPut('k', 'v'));
 
-function createRequest(kind: MemberChange['kind'], node: number): Request {
+function createRequest(kind: MemberChange['kind'], node: number): Extract<Request, { kind: 'changeMembers' }> {
   return {
     kind: 'changeMembers',
     changes: [kind === 'add' || kind === 'addLearner' ? { kind, node, address: '' } : { kind, node }],
   };
+}
+
+function getCommitIndex(cluster: NodeNetwork, id: number): number {
+  return cluster.host(id).runningNode.status().raft.commit;
 }
 
 function start(): { cluster: NodeNetwork; leader: number; follower: number; other: number } {
@@ -52,10 +59,50 @@ test.each([
   expect(cluster.submitAndWait(follower, createRequest(kind, node)).kind).toBe('ok');
 });
 
-test('a follower can remove a member right after it has added it', () => {
+test.each([
+  ['is still in the log', false, false],
+  ['was compacted', true, false],
+  ['was compacted before a restart', true, true],
+])('an old addition does not undo a removal that %s', (_, shouldCompact, shouldRestart) => {
+  const cluster = new NodeNetwork({ nodes: 1, seed: 1 });
+  const submit = (request: Request): Reply => cluster.submitAndWait(cluster.runUntilElected().id, request);
+  const node = cluster.join();
+  const addition = createRequest('addLearner', node);
+
+  // An addition may also have been sent while its node was a member.
+  submit(WRITE);
+  const beforeAddition = getCommitIndex(cluster, 1);
+  expect(submit(addition).kind).toBe('ok');
+  const beforeRemoval = getCommitIndex(cluster, 1);
+  expect(submit(createRequest('remove', node)).kind).toBe('ok');
+
+  if (shouldCompact) expect(submit({ kind: 'compact' }).kind).toBe('ok');
+  if (shouldRestart) {
+    cluster.crash(1);
+    cluster.start(1);
+  }
+  const refusal = { code: 'unavailable', message: expect.stringContaining('did not know yet') };
+  for (const knownIndex of [beforeAddition, beforeRemoval]) {
+    expect(submit({ ...addition, knownIndex })).toMatchObject(refusal);
+  }
+  expect(submit({ ...addition, knownIndex: getCommitIndex(cluster, 1) }).kind).toBe('ok');
+});
+
+test('an addition that only writes and compactions have overtaken succeeds', () => {
+  const { cluster, leader, other } = start();
+  expect(cluster.submitAndWait(leader, createRequest('remove', other)).kind).toBe('ok');
+  const knownIndex = getCommitIndex(cluster, leader);
+  for (const request of [WRITE, { kind: 'compact' }, WRITE, { kind: 'compact' }] as const) {
+    expect(cluster.submitAndWait(leader, request).kind).not.toBe('error');
+  }
+  expect(cluster.host(leader).runningNode.status().raft.base.index).toBeGreaterThan(knownIndex);
+  expect(cluster.submitAndWait(leader, { ...createRequest('add', other), knownIndex }).kind).toBe('ok');
+});
+
+test('a follower can remove a member right after it has added it, and add it again', () => {
   const { cluster, follower } = start();
   const node = cluster.join();
-  for (const kind of ['addLearner', 'remove'] as const) {
+  for (const kind of ['addLearner', 'remove', 'addLearner'] as const) {
     expect(cluster.submitAndWait(follower, createRequest(kind, node)).kind).toBe('ok');
   }
 });
