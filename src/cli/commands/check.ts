@@ -21,13 +21,19 @@ import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
 const EXIT_MALFORMED = 2;
 const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3 } as const;
 
+/** What can end a check before its history is read. */
+const READ_LIMIT_TEXTS = {
+  time: 'the time ran out while the history was read. Give a larger --budget-ms',
+  heap: 'the history is too large for this heap. Raise --max-old-space-size in NODE_OPTIONS, or record a shorter one',
+};
+
 const EXPLANATION_LINES_MAX = 40;
 const KEYS_SHOWN_MAX = 8;
 
 const DESCRIPTION = joinParagraphs([
   'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
   'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
-  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
+  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget or the heap.',
 ]);
 
 const EXAMPLES = {
@@ -60,23 +66,25 @@ async function runCheck(path: string, flags: CheckFlags, context: Context): Prom
   const { budgetMs } = flags;
   const progress = new ProgressLine(context, flags);
   const deadlineMs = performance.now() + (budgetMs ?? Infinity);
+  // The quota of a store is half of the heap that the code leaves.
+  const heapBytes = 2 * computeHeapQuota(1);
   const reader = new HistoryReader();
-  const history = await readHistory(path, { reader, deadlineMs, progress }, context).catch((error: unknown) => {
+  const readOptions = { reader, deadlineMs, heapBytes, progress };
+  const history = await readHistory(path, readOptions, context).catch((error: unknown) => {
     progress.clear();
     throw convertReadError(error);
   });
-  if (history === undefined) {
+  if (typeof history === 'string') {
     progress.clear();
     if (flags.json) context.out.json({ result: 'undecided', operations: reader.operationCount, keys: [], steps: 0 });
-    else context.out.line('Undecided: the time ran out while the history was read. Give a larger --budget-ms');
+    else context.out.line(`Undecided: ${READ_LIMIT_TEXTS[history]}`);
     return EXIT_CODES.undecided;
   }
 
   const result = checkHistory(history, {
     stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
     shouldStop: () => performance.now() > deadlineMs,
-    // The quota is half of the heap, so the cache gets half of what the history has left.
-    cacheBytesMax: computeHeapQuota(1) - process.memoryUsage().heapUsed / 2,
+    cacheBytesMax: (heapBytes - reader.neededHeapBytes) / 2,
     onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
   });
   progress.clear();
@@ -85,24 +93,31 @@ async function runCheck(path: string, flags: CheckFlags, context: Context): Prom
   return EXIT_CODES[result.kind];
 }
 
-/** Returns undefined if the deadline comes before the end of the input. */
+interface ReadOptions {
+  readonly reader: HistoryReader;
+  readonly deadlineMs: number;
+  readonly heapBytes: number;
+  readonly progress: ProgressLine;
+}
+
+/** Returns the history, or the limit that is reached before the end of the input. */
 async function readHistory(
   path: string,
-  options: { readonly reader: HistoryReader; readonly deadlineMs: number; readonly progress: ProgressLine },
+  { reader, deadlineMs, heapBytes, progress }: ReadOptions,
   context: Context,
-): Promise<readonly Operation[] | undefined> {
-  const { reader, deadlineMs, progress } = options;
+): Promise<readonly Operation[] | keyof typeof READ_LIMIT_TEXTS> {
   rejectDirectory(path);
   const pipedBytes = await waitUntil(deadlineMs, readIfStream(path, 'read history', context));
-  if (pipedBytes === 'late') return undefined;
+  if (pipedBytes === 'late') return 'time';
 
   let isFirstChunk = true;
   for await (const chunk of readChunks(path, pipedBytes, 'read history')) {
     const problem = isFirstChunk ? describeNonJsonLines(chunk) : undefined;
     if (problem !== undefined) throw new CommandError('bad_request', `Cannot read history: ${problem}`);
-    if (!isFirstChunk && performance.now() > deadlineMs) return undefined;
+    if (!isFirstChunk && performance.now() > deadlineMs) return 'time';
     isFirstChunk = false;
     reader.push(chunk);
+    if (reader.neededHeapBytes > heapBytes) return 'heap';
     progress.show(`Read ${reader.operationCount} operations`);
   }
   return reader.finish();

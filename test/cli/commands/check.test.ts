@@ -137,6 +137,22 @@ describe('oxide-kv check', () => {
     expect(result).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided after/) });
   });
 
+  test.each([
+    ['few keys', (i: number) => ({ op: 'set', key: `k${i % 50}`, value: `v${i}` }), 50_000, 400_000],
+    ['one key', (i: number) => ({ op: 'set', key: 'k', value: `v${i % 7}` }), 10_000, 120_000],
+    ['many keys', (i: number) => ({ op: 'set', key: `k${i}`, value: 'v' }), 20_000, 150_000],
+    ['long values', (i: number) => ({ op: 'set', key: 'k', value: `${i}€`.padEnd(20_000) }), 300, 1500],
+  ])('reports `undecided` only if a history with %s exceeds the heap', LONG, async (_, createStep, few, many) => {
+    const check = (length: number): Promise<unknown> => {
+      const formatLine = (i: number): string =>
+        JSON.stringify({ process: 1, ...createStep(i), start: 2 * i, end: 2 * i + 1, outcome: 'ok' });
+      writeFileSync(file, Array.from({ length }, (__, i) => formatLine(i)).join('\n'));
+      return new CliProcess(['check', file], { env: { NODE_OPTIONS: '--max-old-space-size=48' } }).finished;
+    };
+    expect(await check(few)).toMatchObject({ exitStatus: 0 });
+    expect(await check(many)).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided: .* this heap/) });
+  });
+
   test('the time budget includes the wait for the input', async () => {
     const context = { ...createFakeContext({}), readStdin: () => new Promise<Uint8Array>(() => undefined) };
     expect(await run(['check', '-', '--budget-ms', '1'], context)).toBe(3);
