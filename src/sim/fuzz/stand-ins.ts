@@ -3,8 +3,8 @@
  * directory, and get their own back later. In between, nodes are killed, members change, and some run on old copies.
  *
  * 1. No acknowledged write is missing at any time. The operator avoids only the situations that the operations guide
- *    names: a copy that nobody can detect, and all initial members on empty folders that nobody has refused or told
- *    to join.
+ *    names: a copy that nobody can detect, and all initial members on empty folders that nobody has refused or told to
+ *    join.
  * 2. Stand-ins leave no trace. Once every member has its own directory, all are healthy without any remedy.
  */
 

@@ -190,10 +190,9 @@ describe('--join', () => {
   });
 
   test.each([3, 5])('on one of %i empty nodes keeps the others waiting, until it has a new directory', (nodes) => {
-    const network = startStore(nodes);
+    const network = new NodeNetwork({ nodes, seed: 1, isStoreNew: false });
     const ids = network.hosts.map(({ id }) => id);
     for (const id of ids) network.crash(id);
-    for (const id of ids) network.wipe(id);
     // These nodes get a confirmation from n1 before it has the option.
     for (const id of ids.slice(0, -1)) restart(network, id);
 

@@ -95,7 +95,7 @@ test('an addition that only writes and compactions have overtaken succeeds', () 
   for (const request of [WRITE, { kind: 'compact' }, WRITE, { kind: 'compact' }] as const) {
     expect(cluster.submitAndWait(leader, request).kind).not.toBe('error');
   }
-  expect(cluster.host(leader).runningNode.status().raft.base.index).toBeGreaterThan(knownIndex);
+  expect(cluster.host(leader).runningNode.inspector.getInvariantState().base.index).toBeGreaterThan(knownIndex);
   expect(cluster.submitAndWait(leader, { ...createRequest('add', other), knownIndex }).kind).toBe('ok');
 });
 
