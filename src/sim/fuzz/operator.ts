@@ -11,7 +11,7 @@ import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
-import type { LogIndex, NodeId } from '../../raft/entry.ts';
+import type { NodeId } from '../../raft/entry.ts';
 import { type Config, isVoter, listMembers } from '../../raft/membership.ts';
 import type { Observation } from '../engine/host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
@@ -106,18 +106,18 @@ export class Operator {
   /** Removes a member, without stopping it. */
   remove(id: NodeId): void {
     this.announce(`n${id} is removed`);
-    const knownIndex = this.#leaderState?.commit ?? 0;
     this.#submitUntil({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, () => {
       const config = this.#committedConfig;
       return config !== undefined && !listMembers(config).includes(id);
     });
     this.members = exclude(this.members, [id]);
     this.wait(1);
-    if (this.#random.chance(0.5)) this.#deliverLateAddition(id, knownIndex);
   }
 
-  /** Lets an addition arrive that the network has held back since before the removal, perhaps after a compaction. */
-  #deliverLateAddition(id: NodeId, knownIndex: LogIndex): void {
+  /** Removes a member. Then an addition arrives that the network has held back, perhaps after a compaction. */
+  removeBeforeLateAddition(id: NodeId): void {
+    const knownIndex = this.#leaderState?.commit ?? 0;
+    this.remove(id);
     const { leader } = this.#scheduler;
     if (leader === 0) return;
     if (this.#random.chance(0.5)) this.submit(leader, { kind: 'compact' });

@@ -156,7 +156,7 @@ export class StandIns {
 
     const id = random.pick(candidates);
     if (this.#standIns.size > 0) record('the members change beside an empty folder');
-    if (operator.members.includes(id)) operator.remove(id);
+    if (operator.members.includes(id)) operator.removeBeforeLateAddition(id);
     if (this.#standIns.delete(id)) operator.addAsItIs(id);
     else operator.add(id);
     operator.requireReady([id]);
