@@ -53,6 +53,7 @@ export class StandIns {
     operator.write();
     operator.requireHealth();
     if (random.chance(0.4)) this.#startOnOldCopies();
+    else if (random.chance(0.3)) this.#emptyInitialMembers();
 
     for (let i = random.int(STEPS_MIN, STEPS_MAX); i > 0; i--) {
       this.#takeStep();
@@ -89,6 +90,19 @@ export class StandIns {
     this.#copyIds = ids;
     operator.start(ids);
     operator.wait(1);
+  }
+
+  /** Starts all initial members on empty folders, while the others are down. Only the first gets `--join`, and late. */
+  #emptyInitialMembers(): void {
+    const { operator, random, record } = this.#context;
+    const ids = random.toShuffled(exclude(this.#initialMembers, operator.nonMembers));
+    record('all initial members start on empty folders');
+    operator.stop(operator.members);
+
+    for (const id of ids) {
+      this.#startOnEmptyFolder(id);
+      if (id === ids[0]) this.#addJoinOption(id);
+    }
   }
 
   #takeStep(): void {
@@ -133,7 +147,6 @@ export class StandIns {
     record('an empty folder is restarted with --join');
     this.#scheduler.node(id).joinedLater = true;
     operator.restart([id]);
-    // The step's wait lets the node take its confirmations back.
     this.#unrefusedIds.delete(id);
   }
 
