@@ -143,9 +143,9 @@ describe('oxide-kv check', () => {
     ['many keys', (i: number) => ({ op: 'set', key: `k${i}`, value: 'v' }), 20_000, 150_000],
     ['long values', (i: number) => ({ op: 'set', key: 'k', value: `${i}€`.padEnd(20_000) }), 300, 1500],
   ])('reports `undecided` only if a history with %s exceeds the heap', LONG, async (_, createStep, few, many) => {
+    const formatLine = (i: number): string =>
+      JSON.stringify({ process: 1, ...createStep(i), start: 2 * i, end: 2 * i + 1, outcome: 'ok' });
     const check = (length: number): Promise<unknown> => {
-      const formatLine = (i: number): string =>
-        JSON.stringify({ process: 1, ...createStep(i), start: 2 * i, end: 2 * i + 1, outcome: 'ok' });
       writeFileSync(file, Array.from({ length }, (__, i) => formatLine(i)).join('\n'));
       return new CliProcess(['check', file], { env: { NODE_OPTIONS: '--max-old-space-size=48' } }).finished;
     };
