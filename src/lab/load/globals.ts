@@ -61,8 +61,11 @@ interface Overrides {
 export function createGuardedGlobals(reject: Reject): Record<string, unknown> {
   const globals: Record<string, unknown> = {};
   const overridesByGlobal = new Map<string, Overrides>();
-  const getOverrides = (name: string): Overrides =>
-    overridesByGlobal.getOrInsert(name, { members: new Map(), instanceMembers: {} });
+  const getOverrides = (name: string): Overrides => {
+    const overrides = overridesByGlobal.get(name) ?? { members: new Map(), instanceMembers: {} };
+    overridesByGlobal.set(name, overrides);
+    return overrides;
+  };
 
   for (const [name, remedy] of REMEDY_BY_REFUSED_NAME) {
     const refuse = (usedName: string): never =>

@@ -85,7 +85,9 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
     }
 
     if (isElectionWin(step)) counts.electionsWon += 1;
-    if (role === 'candidate') candidatesByTerm.getOrInsert(currentTerm, new Set()).add(node);
+    if (role === 'candidate') {
+      candidatesByTerm.set(currentTerm, (candidatesByTerm.get(currentTerm) ?? new Set<number>()).add(node));
+    }
 
     if (log !== previousState.log && countCommonEntries(previousState.log, log) < previousState.log.length) {
       counts.logsRepaired += 1;
