@@ -3,16 +3,20 @@
  */
 
 import { isUp } from '../cluster/cluster-view.ts';
-import type { NodeView } from '../cluster/view.ts';
-import type { ClusterView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
+import type { KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
 import { parseNodeId } from '../sim/engine/selectors.ts';
 import type { HistoryStatus } from '../sim/linearizability/client-history.ts';
 import { findEntry, isSameEntry } from '../sim/trace/safety.ts';
 import type { Message, SafetyProperty } from '../sim/trace/trace.ts';
 import type { TimeControl } from '../sim/virtual/api.ts';
-import { type TrackedWrite, findTermAt, listNodesWithWrite } from './write-outcome.ts';
+import {
+  type ObservedNode,
+  type ObservedView,
+  type TrackedWrite,
+  findTermAt,
+  listNodesWithWrite,
+} from './write-outcome.ts';
 
 /**
  * The status of a client's request, as it is typed in conditions. `refused` means that the request certainly had no
@@ -23,6 +27,8 @@ export type RequestStatus = 'waiting' | 'ok' | 'refused' | 'unknown';
 export interface Condition {
   /** The condition as it is typed. */
   readonly text: string;
+  /** The example in {@link CONDITIONS} that has the same form, apart from `not`. */
+  readonly syntax: string;
   /** The condition in plain words, such as `n1 is the leader`. */
   readonly description: string;
   /**
@@ -47,9 +53,12 @@ export interface Condition {
 
 /** The state that conditions are checked against. */
 export interface ConditionContext {
-  readonly view: ClusterView;
+  readonly view: ObservedView;
   /** Reads the store of a node. Returns undefined if the store cannot be read. */
-  readonly readKeyspace: (id: number, query: KeyspaceQuery) => KeyspacePage | undefined;
+  readonly readKeyspace: (
+    id: number,
+    query: KeyspaceQuery,
+  ) => { readonly values: readonly ({ readonly text: string } | undefined)[] } | undefined;
   /** The user's latest requests, oldest first. A write has its outcome according to the nodes' logs. */
   readonly requests?: readonly { readonly status: RequestStatus; readonly write: TrackedWrite | undefined }[];
   /** Provides the trace of the run and the safety violations in it. Only lessons record a trace. */
@@ -64,7 +73,7 @@ export interface ConditionContext {
  */
 type Check = (context: ConditionContext, a: number, b: number, c: number) => string | undefined;
 
-type RaftState = NonNullable<NodeView['status']>['raft'];
+type RaftState = NonNullable<ObservedNode['status']>['raft'];
 
 const SAFETY_PROPERTIES: readonly SafetyProperty[] = [
   'Election Safety',
@@ -370,7 +379,7 @@ function defineMessageCondition(
   return { syntax, description, check, needsTrace: true };
 }
 
-function findHighestTerm({ nodes }: ClusterView): number {
+function findHighestTerm({ nodes }: ObservedView): number {
   return Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0));
 }
 
@@ -470,25 +479,25 @@ export function parseCondition(text: string): Condition | undefined {
     definition.findEvidence,
   );
   const nodeIds = Array.from(normalizedText.matchAll(/\bn(\d+)/g), ([, id]) => Number(id));
-  return { ...condition, nodeIds, needsTrace: definition.needsTrace };
+  return { ...condition, syntax: definition.syntax, nodeIds, needsTrace: definition.needsTrace };
 }
 
 function createCondition(
   texts: Pick<Condition, 'text' | 'description'>,
   findMismatch: Condition['findMismatch'],
   findCustomEvidence?: ConditionDefinition['findEvidence'],
-): Omit<Condition, 'nodeIds'> {
+): Omit<Condition, 'syntax' | 'nodeIds'> {
   const findEvidence =
     findCustomEvidence ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
   return { ...texts, findMismatch, findEvidence };
 }
 
 /** Lists the nodes that believe they are the leader, including frozen ones. */
-function listLeaders({ nodes }: ClusterView): readonly number[] {
+function listLeaders({ nodes }: ObservedView): readonly number[] {
   return nodes.filter((node) => isUp(node) && node.status?.raft.role === 'leader').map(({ id }) => id);
 }
 
-function listCandidates({ nodes }: ClusterView): readonly { readonly id: number; readonly term: number }[] {
+function listCandidates({ nodes }: ObservedView): readonly { readonly id: number; readonly term: number }[] {
   return nodes.flatMap(({ id, state, status }) =>
     state === 'running' && status?.raft.role === 'candidate' ? [{ id, term: status.raft.term }] : [],
   );
@@ -512,6 +521,7 @@ function createValueCondition(key: string, value: string, node: number): Conditi
   const description = `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}`;
   return {
     ...createCondition({ text, description }, findMismatch),
+    syntax: 'x = 1',
     read: { node, query },
     nodeIds: node === 0 ? [] : [node],
   };
@@ -521,7 +531,7 @@ function createValueCondition(key: string, value: string, node: number): Conditi
  * Describes how the logs of the running nodes differ, or returns undefined if they are equal and fully applied. A node
  * that is starting has not reported its log yet. Equal last entries imply equal logs (Log Matching, Raft §5.3).
  */
-function describeLogDifference(nodes: readonly NodeView[]): string | undefined {
+function describeLogDifference(nodes: readonly ObservedNode[]): string | undefined {
   if (nodes.some(({ state }) => state === 'starting')) return 'a node that is still starting';
   const runningNodes = nodes.filter(({ state }) => state === 'running');
   const logEnds = runningNodes.map(({ id, status }) => {
