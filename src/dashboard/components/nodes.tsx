@@ -19,6 +19,7 @@ const HOST_WIDTH_MAX = 10;
 const VOTE_HEADING = ' vote';
 /** A tight table leaves more room to the logs: its timers have no bars, and it names only the first fault of a node. */
 const TIMER_WIDTHS = { usual: 12, tight: 7 };
+const NAMED_TIMER_WIDTH = 16;
 const TIGHT_STATE_WIDTH = 11;
 /** With less room, the logs could not show both an old commitIndex and the newest entry. */
 const LOGS_WIDTH_MIN = 20;
@@ -73,10 +74,10 @@ function NodeCard({ node, address, dashboard, width }: NodeCardProps): ReactNode
           <Span> {address} </Span>
         </Box>
       )}
-      {node.electionTimer && (
+      {(node.electionTimer ?? node.namedTimer) && (
         // The timer is drawn in the bottom border, so that it takes no row.
         <Box position="absolute" marginTop={CARD_ROWS - 2}>
-          <Span> timer {formatTimer(node, width - 11)} </Span>
+          <Span> {node.namedTimer ? formatTimer(node, width - 6) : `timer ${formatTimer(node, width - 11)}`} </Span>
         </Box>
       )}
     </Panel>
@@ -85,8 +86,13 @@ function NodeCard({ node, address, dashboard, width }: NodeCardProps): ReactNode
 
 /**
  * Formats the time until a node starts an election. All bars have the same scale, so the shortest one runs out first.
+ * A student's timer has its name in place of a bar.
  */
-function formatTimer({ electionTimer }: NodeSummary, width: number): string {
+function formatTimer({ electionTimer, namedTimer }: NodeSummary, width: number): string {
+  if (namedTimer !== undefined) {
+    const { name, remainingMs } = namedTimer;
+    return alignLeft(name, width - 6) + alignRight(`${(remainingMs / 1000).toFixed(remainingMs < 9990 ? 2 : 0)}s`, 6);
+  }
   if (electionTimer === undefined) return ' '.repeat(width);
   const { remainingMs, longestMs } = electionTimer;
   // Timers of under a second often differ by less than a tenth.
@@ -158,7 +164,8 @@ function planTable({ dashboard, width, layout }: TableProps, fit: keyof typeof T
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, fit === 'tight' ? TIGHT_STATE_WIDTH : Math.floor(width / 5));
-  const timerWidth = !layout.hasCards && hasVisibleTimers(summary) ? TIMER_WIDTHS[fit] : 0;
+  const widthOfTimers = nodes.some(({ namedTimer }) => namedTimer) ? NAMED_TIMER_WIDTH : TIMER_WIDTHS[fit];
+  const timerWidth = !layout.hasCards && hasVisibleTimers(summary) ? widthOfTimers : 0;
   const hosts = abbreviateHosts(nodes);
   const hostWidth = hosts.length === 0 ? 0 : Math.max(HOST_HEADING.length, ...hosts.map(measureWidth)) + 1;
 
