@@ -80,7 +80,7 @@ export class PausedDemo {
   }
 }
 
-function formatRow(row: MessageRow): string {
+export function formatRow(row: MessageRow): string {
   if (row.kind === 'note') return row.node === 0 ? row.text : `n${row.node} ${row.text}`;
   const ids = [...row.countByPeer.keys()].toSorted((a, b) => a - b);
   const peers = ids.map((id) => `${row.lostPeers.includes(id) ? 'lost ' : ''}n${id}`).join();

@@ -28,6 +28,7 @@ import {
   PREPARATION,
   REQUIRED_SIZE,
   type Step,
+  showsQuotes,
 } from './worksheet.ts';
 
 /** A slow student lets every request and every election timer run out before the next key. */
@@ -420,23 +421,4 @@ function readRows(screen: string): string {
 
 async function waitForQuotes({ pty }: Student, purpose: string, quotes: readonly string[]): Promise<void> {
   await pollScreen(pty, `${quotes.join(', ')}, for ${purpose}`, (screen) => showsQuotes(screen, quotes));
-}
-
-/** Whether the screen has all the quotations. In them, … stands for any text within a line. */
-function showsQuotes(screen: string, quotes: readonly string[]): boolean {
-  const text = removeEarlierMessages(screen);
-  return quotes.every((quote) => {
-    const escaped = quote.replaceAll(/[$()*+.?[\\\]^{|}]/g, String.raw`\$&`);
-    const pattern = escaped.replaceAll(' ', ' +').replaceAll('…', '.+');
-    // Above the lanes, a role stands before the name of its node, so `n1 ★n2` must not pass for `n1 ★`.
-    return new RegExp(String.raw`${pattern}(?!n\d)`).test(text);
-  });
-}
-
-/**
- * Removes the messages above the last action (›), so that no quotation is satisfied by an earlier step. The names of
- * the lanes stay, because they show the present roles.
- */
-function removeEarlierMessages(screen: string): string {
-  return screen.replace(/(?<=╭─ Messages [^\n]*\n[^\n]*\n).*│ +› /s, '');
 }

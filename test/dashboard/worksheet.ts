@@ -63,7 +63,7 @@ export const EXPERIMENTS: readonly Experiment[] = SECTIONS.map((section, i) => {
   const steps = listSteps(i + 1).map((text, j) => ({
     name: `step ${j + 1} of experiment ${i + 1}`,
     actions: parseActions(text),
-    quotes: Array.from((answers[j] ?? '').matchAll(/`([^`]+)`/g), ([, quote = '']) => quote),
+    quotes: listQuotes(answers[j] ?? ''),
   }));
 
   const [, path, oldLine = '', newLine = ''] = /\[(src\/\S+)\].*```diff\n-(.*)\n\+(.*)\n```/s.exec(section) ?? [];
@@ -76,11 +76,15 @@ function listSteps(experiment: number): readonly string[] {
   return listItems(at(at(SECTIONS, experiment - 1).split('<details>'), 0));
 }
 
-function listItems(text: string): readonly string[] {
+export function listQuotes(answer: string): readonly string[] {
+  return Array.from(answer.matchAll(/`([^`]+)`/g), ([, quote = '']) => quote);
+}
+
+export function listItems(text: string): readonly string[] {
   return Array.from(text.matchAll(/\n\d\. (.*(?:\n {3}.*)*)/g), ([, item = '']) => item.replaceAll(/\s+/g, ' '));
 }
 
-function parseActions(step: string): readonly Action[] {
+export function parseActions(step: string): readonly Action[] {
   const [, experiment, rest = ''] = /^Repeat steps 1 and 2 of experiment (\d)(.*)/.exec(step) ?? [];
   if (experiment !== undefined) return [...listSteps(Number(experiment)).slice(0, 2), rest].flatMap(parseActions);
 
@@ -91,4 +95,23 @@ function parseActions(step: string): readonly Action[] {
     if (!text.includes(' ')) return { kind: 'keys', text, until };
     return { kind: text.startsWith('npx oxide-kv demo') ? 'start' : 'shell', text };
   });
+}
+
+/** Whether the screen has all the quotations. In them, … stands for any text within a line. */
+export function showsQuotes(screen: string, quotes: readonly string[]): boolean {
+  const text = removeEarlierMessages(screen);
+  return quotes.every((quote) => {
+    const escaped = quote.replaceAll(/[$()*+.?[\\\]^{|}]/g, String.raw`\$&`);
+    const pattern = escaped.replaceAll(' ', ' +').replaceAll('…', '.+');
+    // Above the lanes, a role stands before the name of its node, so `n1 ★n2` must not pass for `n1 ★`.
+    return new RegExp(String.raw`${pattern}(?!n\d)`).test(text);
+  });
+}
+
+/**
+ * Removes the messages above the last action (›), so that no quotation is satisfied by an earlier step. The names of
+ * the lanes stay, because they show the present roles.
+ */
+function removeEarlierMessages(screen: string): string {
+  return screen.replace(/(?<=╭─ Messages [^\n]*\n[^\n]*\n).*│ +› /s, '');
 }
