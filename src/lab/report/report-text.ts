@@ -62,12 +62,15 @@ export function describeCrash({ isTorn, cutAfter }: FailureStep['input'] & { kin
 }
 
 /** Formats a log as `[a¹ b²]`. The middle of a long log is omitted. */
-export function formatLog(state: NodeState): string {
+export function formatLog(state: Pick<NodeState, 'log' | 'snapshot'>): string {
   return formatList(formatEntries(state));
 }
 
 /** Describes what a step does with the state machine, in order, such as `applies a b` and `answers read 1`. */
-export function describeStateMachineCalls({ applied, stateMachineCalls }: FailureStep): readonly string[] {
+export function describeStateMachineCalls({
+  applied,
+  stateMachineCalls,
+}: Pick<FailureStep, 'applied' | 'stateMachineCalls'>): readonly string[] {
   if (stateMachineCalls === undefined) return applied.length > 0 ? [`applies ${applied.join(' ')}`] : [];
   return stateMachineCalls.flatMap((call) => {
     if (call.kind === 'restore') return `restores "${call.data}"`;
@@ -88,7 +91,7 @@ function formatList(items: readonly string[]): string {
 }
 
 /** Formats a message as its type followed by its other fields, such as `RequestVoteReply term=1 voteGranted=true`. */
-export function formatMessage({ type, json }: SentMessage): string {
+export function formatMessage({ type, json }: Pick<SentMessage, 'type' | 'json'>): string {
   // A long message may have been cut short.
   const parsed = parseJson(json);
   const message = parsed === undefined ? json : parsed;

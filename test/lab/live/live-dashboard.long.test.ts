@@ -31,9 +31,10 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
   await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
   await pressAndExpect(':del greeting\r', /the lab has no such command/);
-  await pressAndExpect('Space', /^ Only the real cluster/m);
-  await pressAndExpect(':step\r', /step failed: Only the real cluster/);
-  await pressAndExpect(':run until leader\r', /run until leader failed: Only the real cluster/);
+  await pressAndExpect('Space', /PAUSED/);
+  await pressAndExpect('.', /step → nothing happened between the nodes/);
+  await pressAndExpect(':run until leader\r', /run until leader → no step was needed/);
+  await pressAndExpect('Space', /your raft\.ts/);
   await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
   expect(pty.flags()).toEqual(RESTORED);
 });
@@ -94,12 +95,12 @@ const WINS_ALONE: Edit = [
 
 test('the header names the first violation, which is printed again after Ctrl-C', OPTIONS, async () => {
   const { pty, pressAndExpect } = openLab([WINS_ALONE]);
-  await pressAndExpect('Enter', /× violates "Election Safety"/);
+  await pressAndExpect('Enter', /PAUSED.*\n.*× violates "Election Safety"[^]*Messages/);
   await pressAndExpect('C-c', /violated "Election Safety"[^]*exit 1/);
   expect(pty.flags()).toEqual(RESTORED);
 });
 
-test('events are printed as lines into a pipe', OPTIONS, async () => {
-  const { pressAndExpect } = openLab([WINS_ALONE], '| head -1');
-  await pressAndExpect('Enter', /^\d+\.\d{3} n\d wins term 1$/m);
+test('events are printed as lines into a pipe, and neither --paused nor a violation stops them', OPTIONS, async () => {
+  const { pressAndExpect } = openLab([WINS_ALONE], '--paused | head -7');
+  await pressAndExpect('Enter', /ignoring --paused[^]*^\d+\.\d{3} n\d wins term 1$[^]*Election Safety[^]*wins term 2/m);
 });

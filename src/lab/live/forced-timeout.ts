@@ -1,0 +1,75 @@
+/**
+ * Forces a student's node to time out. The lab does not know which of its timers is the election timer, or whether it
+ * counts ticks. So the node's own time passes, as in the search, and its timers fire in their order.
+ */
+
+import { TICKS_MAX } from '../search/simulation.ts';
+import type { LiveNode } from './live-node.ts';
+import type { Step } from './mailbox.ts';
+import type { Scheduler } from './scheduler.ts';
+import type { StepRecorder } from './step-recorder.ts';
+import { formatName } from './step-text.ts';
+
+/** Returns a text that says which timer has fired, and whether an election has begun. */
+export async function forceTimeout(node: LiveNode, scheduler: Scheduler, recorder: StepRecorder): Promise<string> {
+  const { id, mailbox } = node;
+  if (mailbox.timers.size === 0) throw new Error(`n${id} has no running timer`);
+
+  // At full speed, a heartbeat between two ticks would make the node begin its count again.
+  mailbox.isReserved = true;
+  await mailbox.waitForStep();
+  recorder.addAction(id, 'is forced to time out');
+  const steps = await fireTimers(node, scheduler);
+  mailbox.isReserved = false;
+  scheduler.pump();
+
+  const last = steps.at(-1);
+  if (last === undefined) throw new Error(`n${id} has no running timer`);
+  const name = getTimerName(last);
+  const count = steps.filter((step) => getTimerName(step) === name).length;
+  return `forced timer "${formatName(name)}"${count === 1 ? '' : ` ${count} times`}: ${describeResult(id, last)}`;
+}
+
+async function fireTimers({ mailbox }: LiveNode, scheduler: Scheduler): Promise<readonly Step[]> {
+  const steps: Step[] = [];
+  while (steps.length < TICKS_MAX && mailbox.status === 'running' && mailbox.current === undefined) {
+    const timer = mailbox.findNextTimer();
+    if (timer === undefined) break;
+    const skippedMs = Math.max(0, timer.dueMs - scheduler.nowMs);
+    for (const each of mailbox.timers.values()) each.dueMs -= skippedMs;
+    timer.isForced = true;
+    scheduler.dispatch(timer);
+
+    const step = await mailbox.waitForStep();
+    if (step === undefined) break;
+    steps.push(step);
+    if (hasCampaigned(step) || step.after.role !== step.before.role || findBroadcast(step) !== undefined) break;
+  }
+  return steps;
+}
+
+function describeResult(id: number, step: Step): string {
+  const { role, currentTerm } = step.after;
+  if (hasCampaigned(step)) return `n${id} is a ${role} in term ${currentTerm}`;
+  const type = findBroadcast(step);
+  const outcome =
+    type === undefined ? 'no election began' : `n${id} sent ${formatName(type)}, but no election has begun yet`;
+  return `${outcome}. n${id} is a ${role} in term ${currentTerm}`;
+}
+
+function hasCampaigned({ before, after }: Step): boolean {
+  return after.role !== 'follower' && after.currentTerm > before.currentTerm;
+}
+
+/**
+ * Returns the type of a message to several peers, such as a pre-vote. A message to one peer is rather a late reply from
+ * an outbox, after which the node's time must go on.
+ */
+function findBroadcast({ effects }: Step): string | undefined {
+  const sends = effects.filter((effect) => effect.kind === 'send');
+  return new Set(sends.map(({ to }) => to)).size > 1 ? sends.at(-1)?.type : undefined;
+}
+
+function getTimerName({ task: { event } }: Step): string {
+  return event.kind === 'timer' ? event.name : '';
+}

@@ -1,0 +1,92 @@
+/** Sets the timers of a step, and sends its messages over links that may have faults. */
+
+import type { LinkView } from '../../cluster/view.ts';
+import { at } from '../../lib/assert.ts';
+import { Random } from '../../lib/random.ts';
+import { LinkFaultTable } from '../../net/faults/faults.ts';
+import type { CodeError } from '../protocol.ts';
+import { LATENCY_MS } from '../search/liveness.ts';
+import type { Mailbox, Step, Task } from './mailbox.ts';
+import { NODE_IDS } from './protocol.ts';
+
+/** A node may send at this rate for ever, and exceed the rate by a burst. */
+const SENDS_MAX = { perMs: 2, burst: 10_000 };
+
+const STORM_ERROR: CodeError = {
+  kind: 'limit',
+  message: `The node floods the network with more than ${1000 * SENDS_MAX.perMs} messages per second.`,
+  remedy: 'Look for a message that is always answered with another, or for a timer that is too short.',
+};
+
+const TIMERS_ERROR: CodeError = {
+  kind: 'limit',
+  message: 'The node starts more and more timers.',
+  remedy: 'Use the same name again, so that the new timer replaces the old one.',
+};
+
+export class Router {
+  readonly #mailboxes: readonly Mailbox[];
+  readonly #links = new LinkFaultTable();
+  readonly #random = new Random(String(Math.random()));
+  /** For each node, the time at which all its messages so far would have left, at the allowed rate. */
+  readonly #sentUntilMs = new Map<number, number>();
+  #taskCount = 0;
+
+  constructor(mailboxes: readonly Mailbox[]) {
+    this.#mailboxes = mailboxes;
+    this.setLinks([]);
+  }
+
+  setLinks(faultyLinks: readonly LinkView[]): void {
+    for (const from of NODE_IDS) {
+      for (const to of NODE_IDS) {
+        const faults = faultyLinks.find((link) => link.from === from && link.to === to);
+        const { blocked = false, loss = 0, delayMs = 0 } = faults ?? {};
+        this.#links.set(from, to, { blocked, loss, delayMs: LATENCY_MS + delayMs });
+      }
+    }
+  }
+
+  isBlocked(from: number, to: number): boolean {
+    return this.#links.isBlocked(from, to);
+  }
+
+  /**
+   * Returns the timers and messages of the step, including the messages that are lost.
+   *
+   * @param entryCount bounds the length of a correct log
+   */
+  route(
+    { task: { node }, atMs, effects }: Step,
+    entryCount: number,
+  ): { tasks: readonly Task[] } | { error: CodeError } {
+    const { timers } = at(this.#mailboxes, node - 1);
+    const tasks: Task[] = [];
+    const add = (delayMs: number, fields: Pick<Task, 'node' | 'event' | 'type'>): void => {
+      const task = { ...fields, createdAtMs: atMs, dueMs: atMs + delayMs, serial: ++this.#taskCount };
+      tasks.push(task);
+      if (delayMs !== Infinity) at(this.#mailboxes, task.node - 1).add(task);
+    };
+
+    let sentUntilMs = Math.max(this.#sentUntilMs.get(node) ?? 0, atMs);
+    for (const effect of effects) {
+      if (effect.kind === 'clearTimer') {
+        timers.delete(effect.name);
+      } else if (effect.kind === 'setTimer') {
+        add(Math.max(1, effect.delayMs), { node, event: { kind: 'timer', name: effect.name } });
+      } else if (effect.kind === 'send') {
+        const { to, type, json } = effect;
+        const event = { kind: 'message', from: node, json } as const;
+        add(this.#links.sampleDelayMs(node, to, this.#random), { node: to, event, type });
+        sentUntilMs += 1 / SENDS_MAX.perMs;
+      }
+    }
+    this.#sentUntilMs.set(node, sentUntilMs);
+
+    // While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its
+    // own timer.
+    const burstMax = SENDS_MAX.burst + entryCount ** 2;
+    if (timers.size > burstMax) return { error: TIMERS_ERROR };
+    return (sentUntilMs - atMs) * SENDS_MAX.perMs > burstMax ? { error: STORM_ERROR } : { tasks };
+  }
+}

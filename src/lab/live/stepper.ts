@@ -1,0 +1,186 @@
+/** Pauses the student's cluster, and executes the user's steps, runs and forced timeouts one after the other. */
+
+import type { RunResult } from '../../cluster/pause.ts';
+import { StepQueue } from '../../cluster/step-queue.ts';
+import { at, defined, unreachable } from '../../lib/assert.ts';
+import { parseCondition } from '../../script/conditions.ts';
+import { checkCanTimeOut, concludeRun, describeIdleStep } from '../../script/stepping.ts';
+import { LATENCY_MS } from '../search/liveness.ts';
+import type { Breakpoints } from './breakpoints.ts';
+import { forceTimeout } from './forced-timeout.ts';
+import { findLeader, type LiveNode } from './live-node.ts';
+import type { Task } from './mailbox.ts';
+import type { Control } from './protocol.ts';
+import type { Scheduler } from './scheduler.ts';
+import type { StepRecorder } from './step-recorder.ts';
+
+/** A step lets at most this much of the cluster's time pass. Without a leader, there is an election to wait for. */
+const STEP_MS_MAX = { withLeader: 1000, withoutLeader: 10_000 };
+/** On a slow machine, a step in which nothing happens gives up after this much real time. */
+const IDLE_REAL_MS_MAX = 700;
+/** A timer up to this length is a tick, or empties an outbox. It is neither a heartbeat's nor an election's. */
+const SHORT_TIMER_MS_MAX = 30;
+
+interface StepperParts {
+  readonly nodes: readonly LiveNode[];
+  readonly scheduler: Scheduler;
+  readonly recorder: StepRecorder;
+  readonly breakpoints: Breakpoints;
+}
+
+export class Stepper {
+  readonly #nodes: readonly LiveNode[];
+  readonly #scheduler: Scheduler;
+  readonly #recorder: StepRecorder;
+  readonly #breakpoints: Breakpoints;
+  readonly #queue = new StepQueue();
+  #hasSeenViolation = false;
+
+  constructor({ nodes, scheduler, recorder, breakpoints }: StepperParts) {
+    this.#nodes = nodes;
+    this.#scheduler = scheduler;
+    this.#recorder = recorder;
+    this.#breakpoints = breakpoints;
+  }
+
+  /** Resolves with the response for the user, which may be empty. */
+  async control(control: Control): Promise<string> {
+    switch (control.kind) {
+      case 'pause':
+        this.#pause();
+        return '';
+      case 'resume':
+        this.#queue.cancel();
+        this.#recorder.beginEpoch();
+        this.#scheduler.resume();
+        return '';
+      case 'step':
+        return await this.#step();
+      case 'runUntil':
+        return await this.#runUntil(control.condition, control.limitMs);
+      case 'timeout':
+        return await this.#queue.add(() => this.#forceTimeout(at(this.#nodes, control.node - 1)));
+      default:
+        return unreachable(control);
+    }
+  }
+
+  stopAtViolation(): void {
+    this.#hasSeenViolation = true;
+    this.#pause();
+  }
+
+  /** In a pause, a client's request is handled at once, so that its messages wait for the next step. */
+  async handleRequest(task: Task): Promise<void> {
+    await this.#queue.add(async () => {
+      await this.#settle();
+      const { mailbox } = at(this.#nodes, task.node - 1);
+      const canTake = mailbox.status === 'running' && mailbox.current === undefined;
+      if (!canTake || !mailbox.inbox.includes(task)) return;
+      this.#recorder.beginEpoch();
+      this.#scheduler.dispatch(task);
+      await mailbox.waitForStep();
+    });
+  }
+
+  #pause(): void {
+    this.#queue.cancel();
+    this.#scheduler.pause();
+  }
+
+  /** Waits for the crashes and restarts that the user has asked for, and for the steps that are under way. */
+  async #settle(): Promise<void> {
+    await Promise.all(this.#nodes.map(({ lastAction }) => lastAction));
+    await this.#scheduler.settle();
+  }
+
+  async #step(): Promise<string> {
+    if (this.#queue.isInRun) return 'a run is under way. Space stops it';
+    if (!this.#scheduler.isPaused) this.#pause();
+
+    const hadSeenViolation = this.#hasSeenViolation;
+    const response = await this.#queue.addStep(async (signal) => {
+      await this.#settle();
+      return signal.aborted ? 'cancelled' : await this.#makeStep(signal);
+    });
+    if (response !== 'cancelled') return response;
+    return this.#hasSeenViolation === hadSeenViolation ? '' : 'not made, because of the violation. Press . to go on';
+  }
+
+  /** Delivers the messages that wait. If there are none, it lets time run until a node does something worth a row. */
+  async #makeStep(signal: AbortSignal): Promise<string> {
+    const recorder = this.#recorder;
+    const scheduler = this.#scheduler;
+    recorder.beginEpoch();
+    const waitingTasks = new Set(recorder.listWaiting());
+
+    const { recordCount } = recorder;
+    const startMs = scheduler.nowMs;
+    const limitMs = findLeader(this.#nodes) === 0 ? STEP_MS_MAX.withoutLeader : STEP_MS_MAX.withLeader;
+    const realDeadlineMs = performance.now() + IDLE_REAL_MS_MAX;
+    const hasRecord = (): boolean => recorder.recordCount > recordCount;
+    await this.#advance(signal, startMs + limitMs, () => hasRecord() || performance.now() > realDeadlineMs);
+    if (signal.aborted) return '';
+    if (!hasRecord()) {
+      this.#queue.cancel();
+      return describeIdleStep(Math.round(scheduler.nowMs - startMs));
+    }
+
+    // The rest of the hop follows, except on slow links. The messages that it causes wait for the next step.
+    const isHeld = (task: Task): boolean => recorder.isShown(task) && !waitingTasks.has(task);
+    const { nowMs } = scheduler;
+    const arrivalTimes = [...waitingTasks].map(({ dueMs }) => dueMs).filter((dueMs) => dueMs <= nowMs + LATENCY_MS);
+    await this.#advance(signal, Math.max(nowMs, ...arrivalTimes), () => false, isHeld);
+    await this.#advance(signal, this.#findEndOfReactions(), () => false, isHeld);
+    return '';
+  }
+
+  /** Some nodes act on a message only at their next tick, or send from an outbox. That still belongs to the step. */
+  #findEndOfReactions(): number {
+    const timers = [...this.#recorder.silentNodes].flatMap((id) => [
+      ...at(this.#nodes, id - 1).mailbox.timers.values(),
+    ]);
+    const shortTimers = timers.filter(({ createdAtMs, dueMs }) => dueMs - createdAtMs <= SHORT_TIMER_MS_MAX);
+    return shortTimers.reduce((endMs, { dueMs }) => Math.max(endMs, dueMs), this.#scheduler.nowMs);
+  }
+
+  /** Unlike a step, a run checks its condition after each event, so it can stop between two copies of a message. */
+  async #runUntil(text: string, limitMs: number): Promise<string> {
+    const condition = defined(parseCondition(text), 'a condition');
+    let mismatch: string | undefined;
+    const isMet = (): boolean => {
+      mismatch = this.#breakpoints.findMismatch(condition);
+      return mismatch === undefined;
+    };
+
+    const hadSeenViolation = this.#hasSeenViolation;
+    this.#scheduler.pause();
+    const result = await this.#queue.addRun(async (signal): Promise<RunResult> => {
+      await this.#settle();
+      if (signal.aborted) return 'cancelled';
+      if (isMet()) return 'metAlready';
+      this.#recorder.beginEpoch();
+      await this.#advance(signal, this.#scheduler.nowMs + limitMs, isMet);
+      if (mismatch === undefined) return 'met';
+      return signal.aborted ? 'cancelled' : 'timeUp';
+    });
+    if (result === 'cancelled' && this.#hasSeenViolation !== hadSeenViolation) return 'stopped at the violation';
+    return concludeRun(condition, { result, mismatch, limitMs, stepMsMax: limitMs });
+  }
+
+  async #forceTimeout(node: LiveNode): Promise<string> {
+    await this.#settle();
+    checkCanTimeOut(node.id, node.status, node.state.role);
+    return await forceTimeout(node, this.#scheduler, this.#recorder);
+  }
+
+  /** Handles one event after the other, until the time is `untilMs`, or `isDone` holds. */
+  async #advance(
+    signal: AbortSignal,
+    untilMs: number,
+    isDone: () => boolean,
+    isHeld?: (task: Task) => boolean,
+  ): Promise<void> {
+    while (!signal.aborted && (await this.#scheduler.handleNext(untilMs, isHeld))) if (isDone()) return;
+  }
+}

@@ -1,0 +1,131 @@
+/**
+ * Tells heartbeats and the load from the steps that are worth a look. The students design their own messages, so this
+ * is decided from the fields of the nodes. A heartbeat is what a leader and a follower exchange when neither has
+ * anything new to tell: their terms and the ends of their logs agree, or the message only repeats the previous one.
+ */
+
+import { at } from '../../lib/assert.ts';
+import { LOAD_KEYS } from '../../script/workload.ts';
+import type { Effect, NodeEvent, NodeState } from '../protocol.ts';
+import { countCommonEntries } from '../search/safety.ts';
+import type { LiveNode } from './live-node.ts';
+import { getSender, type Step, type Task } from './mailbox.ts';
+import { NODE_IDS } from './protocol.ts';
+
+/** A step weighs as much as the heaviest of its event, its changes and its messages. */
+export const WEIGHT = { heartbeat: 0, load: 1, news: 2 } as const;
+
+export interface MessageClass {
+  readonly weight: number;
+  readonly isReply: boolean;
+}
+
+interface Link {
+  /** The weight of what has happened at the sender since its last message, which its next one may tell. */
+  untoldWeight: number;
+  lastJson: string | undefined;
+}
+
+export class TrafficClassifier {
+  readonly #nodes: readonly LiveNode[];
+  readonly #links = NODE_IDS.map(() => NODE_IDS.map((): Link => ({ untoldWeight: 0, lastJson: undefined })));
+  readonly #classes = new WeakMap<Task, MessageClass>();
+
+  constructor(nodes: readonly LiveNode[]) {
+    this.#nodes = nodes;
+  }
+
+  /** Any event but a message counts as a heartbeat. */
+  getClass(task: Task): MessageClass {
+    return this.#classes.get(task) ?? { weight: WEIGHT.heartbeat, isReply: false };
+  }
+
+  /** After a fault or a repair, the same message may have another fate, so it is no mere repeat. */
+  forgetMessages(): void {
+    for (const link of this.#links.flat()) link.lastJson = undefined;
+  }
+
+  /** Classifies the messages that a step has sent, and returns the weight of the step. */
+  classify(step: Step, messages: readonly Task[]): number {
+    const { task, after, effects } = step;
+    const links = at(this.#links, task.node - 1);
+    const received = this.getClass(task);
+    const caller = received.isReply ? 0 : getSender(task);
+
+    // A node may send what follows from this step only later, from a timer.
+    const ownWeight = Math.max(weighEvent(task.event), weighChange(step));
+    for (const [i, link] of links.entries()) {
+      link.untoldWeight = Math.max(link.untoldWeight, ownWeight, i + 1 === caller ? received.weight : 0);
+    }
+
+    const peer = messages[0]?.node;
+    const isReply = messages.every(({ node }) => node === peer) && (peer === caller || after.role === 'follower');
+    let stepWeight = Math.max(ownWeight, received.weight);
+    for (const message of messages) {
+      const weight = this.#weighMessage(message, isReply, at(links, message.node - 1));
+      this.#classes.set(message, { weight, isReply });
+      stepWeight = Math.max(stepWeight, weight);
+    }
+    for (const { node } of messages) at(links, node - 1).untoldWeight = WEIGHT.heartbeat;
+    return effects.reduce((weight, effect) => Math.max(weight, weighCall(effect)), stepWeight);
+  }
+
+  #weighMessage(message: Task, isReply: boolean, link: Link): number {
+    const { state: sender } = at(this.#nodes, getSender(message) - 1);
+    const { state: receiver, mailbox } = at(this.#nodes, message.node - 1);
+    if (mailbox.status === 'crashed') return WEIGHT.heartbeat;
+    const [leader, follower] = isReply ? [receiver, sender] : [sender, receiver];
+    if (leader.role !== 'leader') return WEIGHT.news;
+
+    const json = message.event.kind === 'message' ? message.event.json : '';
+    const cannotArrive = message.dueMs === Infinity || mailbox.status === 'frozen';
+    const isRepeat = link.lastJson !== undefined && (cannotArrive || json === link.lastJson);
+    link.lastJson = json;
+    if (isRepeat) return link.untoldWeight;
+
+    if (follower.role !== 'follower' || follower.currentTerm !== leader.currentTerm) return WEIGHT.news;
+    const lastEntry = leader.log.at(-1);
+    const haveSameEnd = leader.log.length === follower.log.length && lastEntry?.term === follower.log.at(-1)?.term;
+    return Math.max(link.untoldWeight, haveSameEnd ? WEIGHT.heartbeat : weighCommand(lastEntry?.command ?? null));
+  }
+}
+
+export function isOfLoad(event: NodeEvent): boolean {
+  return weighEvent(event) === WEIGHT.load;
+}
+
+function weighCommand(command: string | null): number {
+  return LOAD_KEYS.some((key) => command?.startsWith(`${key}=`) === true) ? WEIGHT.load : WEIGHT.news;
+}
+
+function weighEvent(event: NodeEvent): number {
+  if (event.kind === 'timer' || event.kind === 'message') return WEIGHT.heartbeat;
+  return event.kind === 'command' ? weighCommand(event.command) : WEIGHT.news;
+}
+
+function weighCall(effect: Effect): number {
+  if (effect.kind === 'apply') return weighCommand(effect.command);
+  return effect.kind === 'restore' || effect.kind === 'answer' ? WEIGHT.news : WEIGHT.heartbeat;
+}
+
+function weighChange({ before, after }: Step): number {
+  const keptCount = countCommonEntries(before.log, after.log);
+  if (keptCount < before.log.length || !haveSameFields(before, after)) return WEIGHT.news;
+
+  const commitIndexes = [before.commitIndex, after.commitIndex];
+  const entries = [
+    ...after.log.slice(keptCount),
+    ...after.log.slice(Math.min(...commitIndexes), Math.max(...commitIndexes)),
+  ];
+  return entries.reduce<number>((weight, { command }) => Math.max(weight, weighCommand(command)), WEIGHT.heartbeat);
+}
+
+/** Compares the fields that no write changes. */
+function haveSameFields(a: NodeState, b: NodeState): boolean {
+  return (
+    a.role === b.role &&
+    a.currentTerm === b.currentTerm &&
+    a.votedFor === b.votedFor &&
+    a.snapshot?.index === b.snapshot?.index
+  );
+}
