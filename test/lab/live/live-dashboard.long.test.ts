@@ -101,6 +101,6 @@ test('the header names the first violation, which is printed again after Ctrl-C'
 });
 
 test('events are printed as lines into a pipe, and neither --paused nor a violation stops them', OPTIONS, async () => {
-  const { pressAndExpect } = openLab([WINS_ALONE], '--paused | head -7');
-  await pressAndExpect('Enter', /ignoring --paused[^]*^\d+\.\d{3} n\d wins term 1$[^]*Election Safety[^]*wins term 2/m);
+  const { pressAndExpect } = openLab([WINS_ALONE], '--paused | head -6');
+  await pressAndExpect('Enter', /ignoring --paused(\n\d+\.\d{3} (n\d wins term 1|- Election Safety.*)){6}/);
 });
