@@ -82,6 +82,7 @@ test('serves the page with the attribute that enables classroom reports', async 
 test('serves the page as it was built to those who download it', async () => {
   const response = await fetch(`${server.urls[0]}?download`);
   const built = readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url));
+  expect(response.headers.get('Content-Disposition')).toBe('attachment; filename="raft.html"');
   expect(built.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
 });
 
@@ -178,12 +179,10 @@ test("tells students the teacher's section, until the teacher stops withholding 
   expect(await put(`report?student=${ANN}`)).not.toHaveProperty('teacherSection');
 });
 
-test('withholds nothing of the first part during the second, unless the teacher has only looked ahead', async () => {
+test('only an answer of the second part releases the first, even in a class that begins with the second', async () => {
   const secondNames = SECOND_PART.sections.map(({ name }) => name);
-  for (const name of [SECOND_PART.name, 'timing']) {
-    await readSummary(`&section=${name}`);
-    expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: secondNames });
-    await readSummary('&section=start');
+  for (const slide of ['start', SECOND_PART.name, 'timing&open=timing', 'timing&close=timing', SECOND_PART.endName]) {
+    await readSummary(`&section=${slide}`);
     expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: QUESTIONS.map((each) => each.name) });
   }
 
@@ -226,9 +225,7 @@ test('a student who no longer reports has no lesson open, and keeps the vote', a
 
 test('the second part tells no answer for which a student of the first is waiting', async () => {
   const secondNames = SECOND_PART.sections.map(({ name }) => name);
-  await readSummary(`&section=${SECOND_PART.name}`);
-  expect(await vote(ANN, FIRST_CHOICE)).toMatchObject({ withheldLessons: [SECTION_NAME, ...secondNames] });
-
+  await vote(ANN, FIRST_CHOICE);
   await readSummary(`&section=${SECTION_NAME}&open=${SECTION_NAME}`);
   await readSummary(`&section=${SECOND_PART.name}`);
   expect(await report(`student=${BEN}`)).toMatchObject({ withheldLessons: QUESTIONS.map(({ name }) => name) });
