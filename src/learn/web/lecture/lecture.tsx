@@ -32,7 +32,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   const [panel, setPanel] = useState<Panel>();
   const [isBlank, setBlank] = useState(false);
   const { part, slides, lectureClass } = useSlides(place.fragment, props.token);
-  const { summary, obstacle } = lectureClass;
+  const { summary, obstacle, alert } = lectureClass;
 
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
@@ -77,18 +77,15 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         <title>{`Raft lecture · ${slide.chapter.title}`}</title>
         <header>
           <ChapterChooser slides={slides} slide={slide} onChoose={openChapter} />
-          <ClassNotice lectureClass={lectureClass} />
-          {figure.fragment !== undefined && (
-            <a className="button quiet" href={`#${figure.fragment}`}>
-              Take over
-            </a>
-          )}
+          {alert !== undefined && <p role="alert">{wrapText(alert)}</p>}
+          <TakeOverLink fragment={figure.fragment} />
           {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
           <a className="button quiet" href={`#${slide.chapter.section?.name ?? at(part.lessons, 0).name}`}>
             Essay
           </a>
           <PageButtons index={index} count={slides.length} onTurn={turn} />
         </header>
+        <LeadBanner lectureClass={lectureClass} />
         {panel === undefined ? (
           <SlideView {...{ slide, figure, lectureClass }} />
         ) : (
@@ -137,6 +134,15 @@ function findChapterStart(name: string): string {
   const fragment = `${LECTURE_FRAGMENT}/${name}`;
   const slides = listSlides(false, findLecturePart(fragment));
   return formatSlideFragment(at(slides, findSlideIndex(slides, fragment)));
+}
+
+function TakeOverLink({ fragment }: { fragment: string | undefined }): ReactNode {
+  if (fragment === undefined) return undefined;
+  return (
+    <a className="button quiet" href={`#${fragment}`}>
+      Take over
+    </a>
+  );
 }
 
 function PageButtons(props: { index: number; count: number; onTurn: (direction: -1 | 1) => void }): ReactNode {
@@ -208,15 +214,18 @@ function ChapterChooser(props: {
   );
 }
 
-/** Says why the phones do not follow this window, if they do not. */
-function ClassNotice({ lectureClass }: { lectureClass: LectureClass }): ReactNode {
+/**
+ * Says that the phones do not follow this window, if another one leads or has led. The lead never passes by itself when
+ * that window falls silent, because a window in which the teacher looks ahead would then reveal answers.
+ */
+function LeadBanner({ lectureClass }: { lectureClass: LectureClass }): ReactNode {
   const { alert, isLedElsewhere, takeLead } = lectureClass;
-  if (alert !== undefined) return <p role="alert">{wrapText(alert)}</p>;
-  if (!isLedElsewhere) return undefined;
+  if (!isLedElsewhere || alert !== undefined) return undefined;
   return (
-    <button className="primary" title="The phones follow another window" onClick={takeLead}>
-      Lead the class
-    </button>
+    <div className="lecture-banner" role="alert">
+      <p>The phones do not follow this window.</p>
+      <button onClick={takeLead}>Lead the class</button>
+    </div>
   );
 }
 
