@@ -5,10 +5,13 @@ import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
 import { findPart } from '../../lessons/parts.ts';
+import { getEntryKey, readEntryRecord, updateEntryRecord } from './history-entry.ts';
 import { getOrSetStoredValue } from './progress.ts';
 
 /** The class in which this page got to its place, if any. It is stored, because a reload keeps that place. */
 let joinedClassId = getOrSetStoredValue('joined');
+/** The teacher's section when an essay last heard of it. A new entry of the history begins with it. */
+let lastTeacherSection: string | undefined;
 
 interface FollowTeacherProps {
   readonly classState: ClassState | undefined;
@@ -19,14 +22,21 @@ interface FollowTeacherProps {
 
 /** Whether a section of the essay covers the middle of the screen. */
 export function isSectionCentered(name: string): boolean {
-  const { top = 0, bottom = 0 } = document.querySelector(`#${name}`)?.getBoundingClientRect() ?? {};
+  // While the page loads, the section of its address may have no id.
+  const { top = 0, bottom = 0 } = document.querySelector(`[data-section="${name}"]`)?.getBoundingClientRect() ?? {};
   return top <= innerHeight / 2 && bottom >= innerHeight / 2;
 }
 
+/** Returns the section that the teacher was at when this entry of the history last heard from the class. */
+function readStoredTeacherSection(): string | undefined {
+  const { teacherSection } = readEntryRecord();
+  return typeof teacherSection === 'string' && findPart(teacherSection) !== undefined ? teacherSection : undefined;
+}
+
 /**
- * Takes the student along if the student is at the section that the teacher leaves. Anybody else stays, and gets a link
- * to the teacher's section. A page goes to the class when it joins, if it is still at the start of the essay, or where
- * an earlier class has left it.
+ * Takes the student along if the student is at the section that the teacher leaves, or has left while the student was
+ * in a level or on another site. Anybody else stays, and gets a link to the teacher's section. A page goes to the class
+ * when it joins, if it is still at the start of the essay, or where an earlier class has left it.
  */
 export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProps): ReactNode {
   const teacherSection = findPart(classState?.teacherSection) && classState?.teacherSection;
@@ -37,10 +47,11 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
     joinedClassId = getOrSetStoredValue('joined', classId);
 
     // `place` lags behind a scrolling student, so the screen decides.
-    const isWithTeacher = isSectionCentered(previousSection.current);
-    const hasTeacherMoved = name !== previousSection.current;
+    const isLeftBehind = [previousSection.current, readStoredTeacherSection()].some(
+      (previous) => previous !== undefined && previous !== name && isSectionCentered(previous),
+    );
     previousSection.current = name;
-    if (!isLeftOver && !(isWithTeacher && hasTeacherMoved)) return;
+    if (!isLeftOver && !isLeftBehind) return;
 
     // Unlike scrolling, a new address also takes the keyboard and a screen reader to the section.
     location.replace(`#${name}`);
@@ -51,6 +62,12 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
     joinedClassId ??= getOrSetStoredValue('joined', classId);
     if (teacherSection !== undefined) follow(teacherSection);
   }, [classId, teacherSection]);
+  // This comes second, because `follow` needs the section that was stored before.
+  const entryKey = getEntryKey();
+  useLayoutEffect(() => {
+    lastTeacherSection = teacherSection ?? readStoredTeacherSection() ?? lastTeacherSection;
+    if (lastTeacherSection !== undefined) updateEntryRecord({ teacherSection: lastTeacherSection });
+  }, [entryKey, teacherSection]);
 
   const isAway = teacherSection !== undefined && teacherSection !== place;
   return (

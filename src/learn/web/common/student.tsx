@@ -19,6 +19,8 @@ let isAlone = false;
 
 export interface QuestionState {
   readonly isWithheld: boolean;
+  /** Whether the server has said that a choice would now be a vote. */
+  readonly isVoting: boolean;
   /** Whether the run has begun on the projector, which ends the voting. */
   readonly isClosed: boolean;
   /** The key of the vote that was counted, or else of a prediction that the student has made outside a vote. */
@@ -132,6 +134,7 @@ function readQuestionStates(): (name: string) => QuestionState {
     const prediction = pendingChoice ?? answers.get(name) ?? ownAnswers?.get(name);
     return {
       isWithheld,
+      isVoting: isWithheld && classState !== undefined && ballot.isOpen,
       isClosed: isAnyWithheld() && !ballot.isOpen,
       choice: isWithheld ? countedChoice : (countedChoice ?? prediction),
       pendingChoice: isWithheld ? pendingChoice : undefined,

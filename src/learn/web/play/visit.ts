@@ -48,7 +48,7 @@ export class Visit {
     this.#fragment = fragment;
 
     // The same address shows another level if a teacher has restarted `oxide-kv lesson` with a changed file.
-    const { place: _place, figures: _figures, ...record } = readEntryRecord();
+    const { place: _place, figures: _figures, teacherSection: _teacherSection, ...record } = readEntryRecord();
     const stored = tryValidate(VISIT_VALIDATOR, record);
     const isReturn = stored?.fragment === fragment;
     rememberEssayPlace(isReturn ? stored.essayPlace : findTakenOverSection(fragment));
