@@ -11,6 +11,7 @@ import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { listSlideFaults } from './lecture-faults.ts';
 import { announce } from './teacher.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
@@ -25,6 +26,10 @@ const WRONG_INDEX = RIGHT_INDEX === 0 ? 1 : 0;
 const VERDICT = /Your prediction was right|The answer is:/;
 const WAY_BACK = 'Back to your teacher’s section';
 const LEAD = 'Lead the class';
+const PROJECTOR_SIZES = [
+  { width: 1280, height: 720 },
+  { width: 1024, height: 768 },
+];
 const FIRST_SECTION = at(ALL_SECTIONS, 0);
 
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
@@ -143,7 +148,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await findSection(ann)
       .getByRole('img', { name: /^n1 follower/ })
       .waitFor();
-    expect(await findSection(ann).getByRole('slider').isDisabled()).toBe(true);
+    expect(await findSection(ann).getByRole('slider', { includeHidden: true }).isDisabled()).toBe(true);
     expect(await findSection(ann).innerText()).not.toContain('The shortest timeout');
     expect(await ann.getByRole('button', { name: 'Show me' }).count()).toBe(0);
 
@@ -329,15 +334,49 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await phone.getByText('Your prediction was right').waitFor();
   });
 
-  test('a look at the second part releases nothing in a class that has seen the first section', async () => {
+  test('from the QR code, the title of the second part releases nothing, and its first answer the first part', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
     const student = await openPage(SECTION.name);
-    for (const name of [FIRST_SECTION.name, SECOND_PART.name]) {
-      await teacher.getByRole('combobox').selectOption(name);
-      await waitForPoll(teacher);
-    }
+    await teacher.getByRole('combobox').selectOption(SECOND_PART.name);
+    await waitForPoll(teacher);
     await waitForPoll(student);
     expect(await student.getByRole('button', { name: 'Show me' }).count()).toBe(0);
+
+    await turnTo(teacher, 'answer');
+    await findSection(student).getByRole('button', { name: 'Show me' }).waitFor();
+  });
+
+  test('a window that is opened after the projector’s tab was closed says that it does not lead, until it does', async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    await (await askQuestion(await context.newPage())).close();
+    const student = await openPage(SECTION.name);
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    const banner = teacher.getByRole('alert').filter({ hasText: 'The phones do not follow this window' });
+    const expectBannerInSight = async (): Promise<void> => {
+      for (const size of PROJECTOR_SIZES) {
+        await teacher.setViewportSize(size);
+        expect(await banner.boundingBox()).toMatchObject({ x: 0, width: size.width });
+        expect(await teacher.evaluate(listSlideFaults)).toEqual([]);
+      }
+    };
+    await expectBannerInSight();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'answer');
+    await expectBannerInSight();
+    await waitForPoll(teacher);
+    await waitForPoll(student);
+    await findSection(student).getByText('your vote for the class').waitFor();
+
+    // The panel moves up when the banner goes, and the second click must not stop the withholding.
+    await teacher.keyboard.press('p');
+    await expectBannerInSight();
+    await banner.getByRole('button', { name: LEAD }).dblclick({ delay: 200 });
+    await banner.waitFor({ state: 'detached' });
+    await findSection(student).getByText('Voting has ended').waitFor();
+    await teacher.keyboard.press('Escape');
+    await turnTo(teacher, 'rule');
+    await findSection(student).getByRole('button', { name: 'Show me' }).waitFor();
+    expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining(['committing']));
   });
 
   test('the bars of a tally share one scale, and stay inside their choices', async () => {
@@ -434,7 +473,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.getByText(VERDICT).waitFor();
   });
 
-  test('a student follows the teacher, except after scrolling away, in a level, and after the class', async () => {
+  test('a student follows the teacher, also after a level, but not after scrolling away or after the class', async () => {
     // The student's page is open before the class begins.
     const student = await openPage('');
     await student.setViewportSize({ width: 390, height: 664 });
@@ -460,9 +499,10 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.locator('.goal').waitFor();
     await announce(server, 'section=committing');
     await student.goBack();
-    await wayBack.waitFor();
-    expect(await readPlace()).toBe('replicated-log');
+    await expect.poll(readPlace).toBe('committing');
 
+    await student.locator('#stale-leader').evaluate((section) => section.scrollIntoView());
+    await wayBack.waitFor();
     await announce(server, ALL_SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
     await wayBack.waitFor({ state: 'detached' });
   });
