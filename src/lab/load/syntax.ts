@@ -47,8 +47,8 @@ const REFUSALS: readonly Refusal[] = [
   {
     subject: 'an import or export whose name is a string',
     remedy: 'Use a name without quotes.',
-    // The `as` of a type assertion is not among the tokens.
-    matches: (tokens, i) => /^as '|^'.*' as$/.test(joinTexts(tokens, i, 2)),
+    // The `as` of a type assertion is not among the tokens, but the text of a template may begin with that word.
+    matches: (tokens, i) => tokens[i]?.type !== 'template' && /^as '|^'.*' as$/.test(joinTexts(tokens, i, 2)),
   },
   {
     subject: "an import of another type than 'json'",

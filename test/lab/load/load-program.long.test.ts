@@ -94,6 +94,10 @@ describe('loading', () => {
     expect(readState({ 'raft.ts': raft, 'a.json': json, 'b.ts': reexport }).currentTerm).toBe(7);
   });
 
+  test('the text of a template is not taken for an import', () => {
+    expect(readState(createNodeSource("console.log(`as '${this.role}'`);")).role).toBe('follower');
+  });
+
   test('nodes do not share the value of a JSON file', () => {
     const raft = createNodeSource('console.log(a.push(0));', { top: "import a from './a.json';" });
     const program = loadProgram(writeFiles({ 'raft.ts': raft, 'a.json': '[]' }));
