@@ -82,6 +82,7 @@ const SORTED_RECORD = { created: 1, ...RECORD };
 
 test.for([
   ['settings', SETTINGS, SETTING_RECORDS],
+  ['settings of which one is named "key"', { key: 'tls.pem' }, [{ key: 'key', value: 'tls.pem' }]],
   ['a key', SORTED_RECORD, [SORTED_RECORD]],
   ['an array of keys', [RECORD, RECORD], [RECORD, RECORD]],
 ] as const)('the jq command of import converts %s', NEEDS_JQ, async ([, document, records]) => {
