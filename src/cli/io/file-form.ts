@@ -21,7 +21,7 @@ export const JSON_LINES_RULE = 'expected one JSON object on each line';
 
 const INDENTED_OBJECT_PATTERN = /^\s*\{[ \t\r]*\n\s*"/;
 /** Matches an object that describes one key, as a line of an export does. Settings may have a "key" too, as for TLS. */
-const KEY_RECORD_PATTERN = /^(?=.*"value(?:Base64)?"\s*:)\s*\{[^{}]*"key(?:Base64)?"\s*:/s;
+const KEY_RECORD_PATTERN = /^(?=.*"value(?:Base64)?"\s*:)\s*\{(?:[^{}"]|"(?:[^"\\]|\\.)*")*"key(?:Base64)?"\s*:/s;
 
 /** How other forms of text begin, and what to tell the user. */
 const OTHER_TEXT_FORMS = [

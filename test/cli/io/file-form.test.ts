@@ -84,6 +84,7 @@ test.for([
   ['settings', SETTINGS, SETTING_RECORDS],
   ['settings of which one is named "key"', { key: 'tls.pem' }, [{ key: 'key', value: 'tls.pem' }]],
   ['a key', SORTED_RECORD, [SORTED_RECORD]],
+  ['a key whose value has braces', { value: 'a {b}', key: 'k' }, [{ value: 'a {b}', key: 'k' }]],
   ['an array of keys', [RECORD, RECORD], [RECORD, RECORD]],
 ] as const)('the jq command of import converts %s', NEEDS_JQ, async ([, document, records]) => {
   const input = `\ufeff${JSON.stringify(document, undefined, 2).replaceAll('\n', '\r\n')}`;
