@@ -172,6 +172,17 @@ interface ImportMeta {
 
 /** process.env is empty in the lab. */
 declare var process: { env: Record<string, string | undefined> };
+
+/** The usual parts of Buffer. For all of them, install @types/node, name it in tsconfig.json, and delete this file. */
+interface Buffer extends Uint8Array {
+  toString(encoding?: string): string;
+}
+declare var Buffer: {
+  from(data: string | ArrayLike<number>, encoding?: string): Buffer;
+  alloc(size: number): Buffer;
+  concat(parts: readonly Uint8Array[]): Buffer;
+  byteLength(text: string): number;
+};
 `,
 };
 
