@@ -86,7 +86,7 @@ export function createFakeContext(options: FakeContextOptions): FakeContext {
     isStdinTty: options.isTty === true,
     isInBackground: () => options.isInBackground === true,
     readStdin: (bytesMax) => readAll(splitIntoChunks(Buffer.from(options.stdin ?? '')), bytesMax),
-    watchSignals: () => ({ stopped: new Promise(() => {}), isStopped: false, release: () => {} }),
+    watchSignals: () => ({ stopped: new Promise(() => {}), isStopped: false, [Symbol.dispose]: () => {} }),
   };
 }
 

@@ -38,7 +38,7 @@ export function defineCommand(command: Command, context: CommandContext): void {
 }
 
 async function runPresentation(context: Context): Promise<number> {
-  const signal = context.watchSignals();
+  using signal = context.watchSignals();
   const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
   const clusters = await awaitStart(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
   try {
@@ -46,7 +46,6 @@ async function runPresentation(context: Context): Promise<number> {
     return await Promise.race([presentation, signal.stopped.then(() => EXIT.interrupted)]);
   } finally {
     await Promise.all(clusters.map((cluster) => cluster.stop()));
-    signal.release();
   }
 }
 

@@ -46,7 +46,8 @@ export async function servePage(
     err.line('The server keeps running, and prints no further failures.');
   };
   const server = await awaitStart(PageServer.start({ host, port, name, fragment, onFirstError }));
-  const { stopped, release } = watchForStop(context);
+  using stopWatcher = watchForStop(context);
+  const { stopped } = stopWatcher;
   try {
     const { studentUrl, urls } = server;
     const suffix = fragment === undefined ? '' : `#${fragment}`;
@@ -73,7 +74,6 @@ export async function servePage(
     return EXIT.ok;
   } finally {
     await server.close();
-    release();
   }
 }
 

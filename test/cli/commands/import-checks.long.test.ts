@@ -138,7 +138,7 @@ describe('an import does not report success', () => {
     const file = join(temporaryDirectory(), 'keys.jsonl');
     writeFileSync(file, LINES.join(''));
 
-    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, release: () => undefined };
+    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, [Symbol.dispose]: () => undefined };
     const spy = vi.spyOn(StoreClient.prototype, 'transaction');
     onTestFinished(() => spy.mockRestore());
     spy.mockImplementationOnce(function (this: StoreClient, writeBatch) {
@@ -185,7 +185,7 @@ describe('an import does not report success', () => {
 
   test('if its check is interrupted', async () => {
     // Like a real signal, this one arrives in a later turn of the event loop.
-    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, release: () => undefined };
+    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, [Symbol.dispose]: () => undefined };
     const watchSignals = (): typeof signal => {
       setImmediate(() => (signal.isStopped = true));
       return signal;

@@ -11,7 +11,7 @@ test('the nodes of a correct solution elect a leader, and Ctrl-C ends them', asy
   const context = createFakeContext({});
   let interrupt: (() => void) | undefined;
   const stopped = new Promise<void>((resolve) => (interrupt = resolve));
-  const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
+  const watchSignals = () => ({ stopped, isStopped: false, [Symbol.dispose]: () => {} });
 
   const exitCode = run(['lab', 'run', path], { ...context, watchSignals });
   onTestFinished(async () => {

@@ -34,7 +34,7 @@ function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise
   const context = createFakeContext({ isTty: true });
   const controller = new AbortController();
   const stopped = new Promise<void>((resolve) => controller.signal.addEventListener('abort', () => resolve()));
-  const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
+  const watchSignals = () => ({ stopped, isStopped: false, [Symbol.dispose]: () => {} });
   const exitCode = run(['lab', ...args], {
     ...context,
     out: new CliOutput(context.outSink, (text) => addNpxPrefix(text, args)),
@@ -87,6 +87,7 @@ test('with the files that init writes, TypeScript accepts what the lab runs', as
     import { Batch as Second } from './batch.js';
     import { Batch as Third } from './batch';
     enum Kind { Vote }
+    console.log(Buffer.from('vote').toString('hex'));
     using batch = new Batch();
     if (import.meta.main || process.env.DEBUG) console.log(import.meta.url, import.meta.dirname, Second, Third);
     const timeoutMs: number = new Map<Kind, number>().getOrInsert(Kind.Vote, structuredClone(config).timeoutMs);`;

@@ -126,7 +126,7 @@ describe('sim', () => {
     const context = {
       ...createFakeContext({}),
       // Ctrl-C arrives just after the first violation has ended the run.
-      watchSignals: () => ({ stopped, isStopped: false, release: () => controller.abort() }),
+      watchSignals: () => ({ stopped, isStopped: false, [Symbol.dispose]: () => controller.abort() }),
     };
     const argv = ['sim', '--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1'];
     expect(await run(argv, context)).toBe(130);

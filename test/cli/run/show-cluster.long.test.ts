@@ -21,7 +21,7 @@ test.each<[boolean, string, FakeContextOptions]>([
   const words = options.split(' ').map((word) => (word === 'DIR' ? join(temporaryDirectory(), 'data') : word));
   const exitCode = await run(['demo', '--client-port', '0', ...words], {
     ...context,
-    watchSignals: () => ({ stopped: Promise.resolve(), isStopped: true, release: () => undefined }),
+    watchSignals: () => ({ stopped: Promise.resolve(), isStopped: true, [Symbol.dispose]: () => undefined }),
   });
   expect(exitCode).toBe(0);
   expect(/^.*injects faults.*--plain/.test(context.outSink.text)).toBe(hasStory);

@@ -83,7 +83,7 @@ describe('oxide-kv snapshot', () => {
     expect(await runInProcess(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
     const olderBackup = readFileSync(path);
     await cluster.client().set('newer', '1');
-    const interruptedSignals = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
+    const interruptedSignals = { stopped: Promise.resolve(), isStopped: true, [Symbol.dispose]: () => undefined };
     expect(
       await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => interruptedSignals }),
     ).toBe(130);
@@ -196,7 +196,11 @@ describe('oxide-kv snapshot save without a leader', () => {
   test('can be interrupted while it waits, and leaves no file', async () => {
     const cluster = await loseMajority();
     const interruption = new AbortController();
-    const signals = { stopped: once(interruption.signal, 'abort'), isStopped: false, release: () => undefined };
+    const signals = {
+      stopped: once(interruption.signal, 'abort'),
+      isStopped: false,
+      [Symbol.dispose]: () => undefined,
+    };
     const path = join(folder, 'interrupted.db');
     const { exitCode } = await startSave(path, cluster.node(1).client, { watchSignals: () => signals });
 
