@@ -43,7 +43,9 @@ async function fireTimers({ mailbox }: LiveNode, scheduler: Scheduler): Promise<
     const step = await mailbox.waitForStep();
     if (step === undefined) break;
     steps.push(step);
-    if (hasCampaigned(step) || step.after.role !== step.before.role || findBroadcast(step) !== undefined) break;
+    const { before, after } = step;
+    const hasChanged = after.role !== before.role || after.currentTerm > before.currentTerm;
+    if (hasChanged || findBroadcast(step) !== undefined) break;
   }
   return steps;
 }

@@ -143,6 +143,13 @@ describe('a forced timeout', () => {
     expect(lab.listRows().join('\n')).toMatch(/n2 is forced to time out[^]*n2 timer "\w+" is forced to fire/);
   });
 
+  test('ends when an unfinished node has raised its term, although it is still a follower', async () => {
+    const lab = await SteppedLab.startEdited([
+      ['else this.startElection();', 'else { this.currentTerm += 1; this.resetTimer(); }'],
+    ]);
+    expect(await lab.run('timeout n1')).toBe('forced timer "election": no election began. n1 is a follower in term 1');
+  });
+
   test('is refused for a leader, for a node that does not run, and for one without timers', async () => {
     const lab = await SteppedLab.startEdited([]);
     expect(await lab.run(...ELECT_N1, 'timeout n1')).toMatch(/failed: n1 is a leader/);
