@@ -5,6 +5,7 @@ import type { LiveNodeView } from './protocol.ts';
 
 /** A link loses messages while this many KiB are on their way. Each message counts as at least 1 KiB. */
 const QUEUED_KIB_MAX = 256;
+const SHORT_TIMER_MS_MAX = 30;
 
 /** An event that waits for its time. Times are those of the cluster's clock. */
 export interface Task {
@@ -108,6 +109,11 @@ export class Mailbox {
 /** Orders events by their time, and then by the order in which they were sent. */
 export function compareTasks(a: Task, b: Task): number {
   return a.dueMs - b.dueMs || (a.serial ?? 0) - (b.serial ?? 0);
+}
+
+/** Whether a timer is a tick, or empties an outbox. It is then neither a heartbeat's nor an election's. */
+export function isShortTimer({ createdAtMs, dueMs }: Task): boolean {
+  return dueMs - createdAtMs <= SHORT_TIMER_MS_MAX;
 }
 
 /** Returns 0 for anything but a message. */

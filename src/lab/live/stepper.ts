@@ -9,7 +9,7 @@ import { LATENCY_MS } from '../search/liveness.ts';
 import type { Breakpoints } from './breakpoints.ts';
 import { forceTimeout } from './forced-timeout.ts';
 import { findLeader, type LiveNode } from './live-node.ts';
-import type { Task } from './mailbox.ts';
+import { isShortTimer, type Task } from './mailbox.ts';
 import type { Control } from './protocol.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { StepRecorder } from './step-recorder.ts';
@@ -18,8 +18,7 @@ import type { StepRecorder } from './step-recorder.ts';
 const STEP_MS_MAX = { withLeader: 1000, withoutLeader: 10_000 };
 /** On a slow machine, a step in which nothing happens gives up after this much real time. */
 const IDLE_REAL_MS_MAX = 700;
-/** A timer up to this length is a tick, or empties an outbox. It is neither a heartbeat's nor an election's. */
-const SHORT_TIMER_MS_MAX = 30;
+const IN_RUN_TEXT = 'a run is under way. Space stops it';
 
 interface StepperParts {
   readonly nodes: readonly LiveNode[];
@@ -59,6 +58,7 @@ export class Stepper {
       case 'runUntil':
         return await this.#runUntil(control.condition, control.limitMs);
       case 'timeout':
+        if (this.#queue.isInRun) throw new Error(IN_RUN_TEXT);
         return await this.#queue.add(() => this.#forceTimeout(at(this.#nodes, control.node - 1)));
       default:
         return unreachable(control);
@@ -95,7 +95,7 @@ export class Stepper {
   }
 
   async #step(): Promise<string> {
-    if (this.#queue.isInRun) return 'a run is under way. Space stops it';
+    if (this.#queue.isInRun) return IN_RUN_TEXT;
     if (!this.#scheduler.isPaused) this.#pause();
 
     const hadSeenViolation = this.#hasSeenViolation;
@@ -140,7 +140,7 @@ export class Stepper {
     const timers = [...this.#recorder.silentNodes].flatMap((id) => [
       ...at(this.#nodes, id - 1).mailbox.timers.values(),
     ]);
-    const shortTimers = timers.filter(({ createdAtMs, dueMs }) => dueMs - createdAtMs <= SHORT_TIMER_MS_MAX);
+    const shortTimers = timers.filter(isShortTimer);
     return shortTimers.reduce((endMs, { dueMs }) => Math.max(endMs, dueMs), this.#scheduler.nowMs);
   }
 

@@ -9,7 +9,7 @@ import { LOAD_KEYS } from '../../script/workload.ts';
 import type { Effect, NodeEvent, NodeState } from '../protocol.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import type { LiveNode } from './live-node.ts';
-import { getSender, type Step, type Task } from './mailbox.ts';
+import { getSender, isShortTimer, type Step, type Task } from './mailbox.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /** A step weighs as much as the heaviest of its event, its changes and its messages. */
@@ -67,6 +67,7 @@ export class TrafficClassifier {
       stepWeight = Math.max(stepWeight, weight);
     }
     for (const { node } of messages) at(links, node - 1).untoldWeight = WEIGHT.heartbeat;
+    if (isPrintedTimeout(step)) return WEIGHT.news;
     return effects.reduce((weight, effect) => Math.max(weight, weighCall(effect)), stepWeight);
   }
 
@@ -92,6 +93,12 @@ export class TrafficClassifier {
 
 export function isOfLoad(event: NodeEvent): boolean {
   return weighEvent(event) === WEIGHT.load;
+}
+
+/** A first attempt may only print when its timer fires. That changes no field, but its student looks for it. */
+function isPrintedTimeout({ task, before, effects }: Step): boolean {
+  const isTimeout = task.event.kind === 'timer' && before.role !== 'leader' && !isShortTimer(task);
+  return isTimeout && effects.every(({ kind }) => kind !== 'send') && effects.some(({ kind }) => kind === 'print');
 }
 
 function weighCommand(command: string | null): number {

@@ -89,6 +89,20 @@ describe('a step', () => {
     );
   });
 
+  test('stops at a timer that only prints, as in a first attempt', async () => {
+    const lab = await SteppedLab.startEdited([
+      ['else this.startElection();', "else { console.log('my turn'); this.resetTimer(); }"],
+    ]);
+    expect(await lab.run('step')).toBe('');
+    expect(lab.listRows().join('\n')).toMatch(/timer "election" fires[^]*console: my turn/);
+  });
+
+  test('says that a crash has lost a command that waited', async () => {
+    const lab = await SteppedLab.startEdited([]);
+    await lab.run(...ELECT_N1, 'freeze n1', 'run until leader', 'set x 1 via n1', 'crash n1', 'run until n1 crashed');
+    expect(lab.listRows().join('\n')).toContain('n1 has crashed, so the command is lost');
+  });
+
   test('reaches a distant timer', async () => {
     const lab = await SteppedLab.startEdited([['150 + 150 * this.io.random()', '15_000 + this.io.id * 100']]);
     expect(await lab.run('step')).toMatch(/^nothing happened between the nodes in 10s/);
@@ -194,6 +208,7 @@ describe('run until', () => {
     const run = lab.run('run until term 99 within 1000s');
     expect(lab.source.cluster.pause).toBe('stepping');
     expect(await lab.run('step')).toMatch(/^a run is under way/);
+    expect(await lab.run('timeout n2')).toMatch(/failed: a run is under way/);
     await lab.run('pause');
     expect(await run).toBe('interrupted');
   });
@@ -211,6 +226,31 @@ describe('a violation', () => {
     expect(lab.listRows().join('\n')).toMatch(/violates[^]*n2 command x=1 → appends/);
     await lab.run('resume');
     expect(lab.view.isPaused).toBe(false);
+  });
+
+  test('keeps the logs as they were, although other nodes were in the middle of a step', async () => {
+    const slowMs = 1500;
+    const wait = `Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${slowMs})`;
+    const edits: readonly Edit[] = [
+      NEVER_TIMES_OUT,
+      ['this.isMajority(copies)', 'copies > 1'],
+      [
+        'onMessage(from: number, m: Message) {',
+        `onMessage(from, m) {
+        if (this.io.id > 2 && m.entries?.length > 0) ${wait};`,
+      ],
+    ];
+    const lab = await SteppedLab.startEdited(edits, 'reference.ts', 'atViolation');
+    await lab.run('timeout n1');
+    await lab.waitFor('n1 leads', ({ leader }) => leader === 1);
+    await lab.run('set x 1');
+    await lab.waitFor('the cluster pauses', ({ isPaused }) => isPaused);
+
+    await sleep(slowMs + 500);
+    expect(lab.view.violation?.text).toContain('2 of 5');
+    expect(lab.view.nodes.map(({ lastIndex }) => lastIndex)).toEqual([1, 1, 0, 0, 0]);
+    await lab.run('run until copies 5');
+    expect(lab.view.nodes.map(({ lastIndex }) => lastIndex)).toEqual([1, 1, 1, 1, 1]);
   });
 
   test('pauses at full speed, and reveals the messages of the load that caused it', async () => {
