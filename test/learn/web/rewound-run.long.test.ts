@@ -69,6 +69,7 @@ const WITHOUT_EFFECT: Rows = [
   ['100; snapshot n1; 100', 'snapshot n1'],
   ['load on; 100', 'load on; promote n2; transfer n3'],
   [LEARNER, 'transfer n6; timeout n6'],
+  ['disk n2 failing; set x 1; 100', 'timeout n2'],
   [WIPED, 'timeout n2; get x via n2; del x via n2; cas x 1 2 via n2; session set x 1 via n2; transfer n2'],
   [NO_LEADER, 'get x; promote n4; remove n4; transfer n4'],
   ['wipe n1; wipe n2; wipe n3', 'reset'],
@@ -84,6 +85,8 @@ const WITH_EFFECT: Rows = [
   ['crash n2; freeze n1; isolate n4; hold vote', 'restart all; thaw n1; rejoin n4; heal; release; hold votes'],
   ['crash n3', 'set x 1; get x'],
   [LEARNER, 'promote n6'],
+  // The timer fires only when the server has written the entry.
+  ['disk n2 slow; set x 1; 10', 'timeout n2'],
   [WIPED, 'replace n2'],
   // These wait for a majority, which the next move may bring back.
   ['isolate n3', 'set x 1 via n3; get x via n3'],

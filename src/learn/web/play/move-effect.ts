@@ -15,6 +15,8 @@ import type { Run } from './run.ts';
 
 /** This outlasts the timeout of each command. One that still waits then, behind others, counts as a move. */
 const TRIAL_MS_MAX = 60_000;
+/** Even a slow disk has finished a write by then. */
+const BUSY_MS_MAX = 1000;
 
 /**
  * Plays a command in a run that the caller must then discard.
@@ -50,9 +52,15 @@ export async function checkMoveHasEffect(trial: Run, command: Action, { goals }:
     if (error !== undefined && mayTakeEffectLater(action, cluster.view())) return;
   }
 
-  if (before !== undefined && summarizeTarget(trial, action) === before) {
-    throw new OxideError('bad_request', `${text} changes nothing at this moment`);
-  }
+  if (before === undefined || summarizeTarget(trial, action) !== before) return;
+  if (action.kind === 'timeout' && (await advanceToElection(trial, action.node))) return;
+  throw new OxideError('bad_request', `${text} changes nothing at this moment`);
+}
+
+/** Returns whether a server begins an election soon. One that is writing to its disk times out only after that write. */
+function advanceToElection(trial: Run, node: number): Promise<boolean> {
+  const hasBegun = (): boolean => trial.frame.servers.some(({ id, role }) => id === node && role !== 'follower');
+  return trial.advance(BUSY_MS_MAX, hasBegun);
 }
 
 /** Lets time pass until the command has ended, and returns its error if it has failed. */
