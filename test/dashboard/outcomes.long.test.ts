@@ -3,6 +3,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { compactHistory } from '../../src/cluster/shared-methods.ts';
+import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { CommandRunner } from '../../src/dashboard/input/command-runner.ts';
 import { type IncidentState, observeIncident } from '../../src/dashboard/outcome/incident.ts';
 import { type Outcome, Outcomes } from '../../src/dashboard/outcome/outcomes.ts';
@@ -124,6 +125,26 @@ test('a change of members that follows an election at once does not take its pla
   expect((await play('crash n1'))?.text).toMatch(/^Leader n1 crashed\. n2 took over/);
   expect((await play('remove n5'))?.text).toMatch(/^Leader n1 crashed; n5 was removed\. n2 took over/);
   expect((await play(5000, 'remove n1'))?.text).toMatch(/^n1 was removed\. n2 still leads/);
+});
+
+test('the hand-over of a leader that leaves is told, even if the event of the removal comes after the election', async () => {
+  const { cluster, give } = await start();
+  // In a real cluster, an event waits for the reports of all threads, but a view does not.
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => events.push(event));
+  const onEvent = vi.spyOn(cluster, 'onEvent').mockReturnValue(() => undefined);
+  const { executor } = new CommandRunner(cluster);
+  const outcomes = new Outcomes(executor);
+  onTestFinished(async () => {
+    outcomes.close();
+    await executor.close();
+  });
+  cluster.onView(({ leader }) => {
+    if (leader > 1) for (const event of events.splice(0)) onEvent.mock.lastCall?.[0](event);
+  });
+
+  await give('remove n1', 250, 250, 250, 250, 250, 250);
+  expect(outcomes.current?.text).toMatch(/n1 was removed\. n\d took over/);
 });
 
 describe('an election that no fault has caused', () => {
