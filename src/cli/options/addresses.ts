@@ -1,6 +1,5 @@
 /** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
 
-import { lookup } from 'node:dns/promises';
 import { REPLACEMENT_ADVICE, getErrorCode } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
 import {
@@ -81,6 +80,7 @@ export function checkListenHost(
  * first.
  */
 export async function waitUntilResolvable(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
+  const { lookup } = await import('node:dns/promises');
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, getErrorCode);
     // The node reports any other error when it starts to listen.

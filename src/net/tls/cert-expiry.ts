@@ -1,6 +1,6 @@
 /** Checks the period in which a certificate is valid, because the other end rejects it at any other time. */
 
-import { X509Certificate } from 'node:crypto';
+import type { X509Certificate } from 'node:crypto';
 import { type Certificates, parseCertificateChain } from './tls.ts';
 
 const DAY_MS = 86_400_000;
@@ -11,12 +11,13 @@ const DAY_MS = 86_400_000;
 const WARNING_PERIOD_MS = 14 * DAY_MS;
 
 /** Returns a warning if the node's certificate is not valid or will expire soon, and undefined otherwise. */
-export function describeCertExpiry({ cert }: Certificates, epochMs: number): string | undefined {
-  if (cert === undefined) return undefined;
+export function describeCertExpiry({ cert = '' }: Certificates, epochMs: number): string | undefined {
+  const [leaf] = parseCertificateChain(cert);
+  if (leaf === undefined) return undefined;
   const problem = findValidityProblem({ cert }, epochMs);
   if (problem !== undefined) return `Its certificate for clients ${problem}, and clients refuse it: renew it`;
 
-  const { validFrom, validTo } = new X509Certificate(cert);
+  const { validFrom, validTo } = leaf;
   const expiryMs = Date.parse(validTo);
   if (epochMs < expiryMs - Math.min(WARNING_PERIOD_MS, (expiryMs - Date.parse(validFrom)) / 5)) return undefined;
   return `Its certificate for clients expires at ${new Date(expiryMs).toISOString()}: renew it`;

@@ -5,9 +5,8 @@
  * traffic (forward secrecy).
  */
 
-import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
-import { type SecureContext, TLSSocket, connect as connectTls, createSecureContext } from 'node:tls';
+import type { SecureContext } from 'node:tls';
 import { assert } from '../../lib/assert.ts';
 import { getErrorCode } from '../../lib/errors.ts';
 import type { Address } from '../address.ts';
@@ -18,25 +17,21 @@ import type { Address } from '../address.ts';
  */
 export const SECRET_BYTES_MIN = 32;
 
-/**
- * Session tickets are disabled to keep forward secrecy. A resumed session skips the key exchange, so a stolen ticket
- * key could decrypt it.
- */
-const TLS_OPTIONS = {
-  secureOptions: constants.SSL_OP_NO_TICKET,
-  ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',
-  minVersion: 'TLSv1.2',
-  maxVersion: 'TLSv1.2',
-} as const;
+const TLS_OPTIONS = { ciphers: 'ECDHE-PSK-CHACHA20-POLY1305', minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' } as const;
 
 export class Secret {
   readonly #key: Uint8Array;
-  readonly #context: SecureContext = createSecureContext(TLS_OPTIONS);
+  readonly #tls = process.getBuiltinModule('node:tls');
+  readonly #context: SecureContext;
 
   /** @param secret at least {@link SECRET_BYTES_MIN} bytes */
   constructor(secret: Uint8Array) {
     assert(secret.length >= SECRET_BYTES_MIN, 'The secret is too short');
+    const { constants, createHash } = process.getBuiltinModule('node:crypto');
     this.#key = createHash('sha256').update(secret).digest();
+    // Session tickets are disabled to keep forward secrecy. A resumed session skips the key exchange, so a stolen
+    // ticket key could decrypt it.
+    this.#context = this.#tls.createSecureContext({ ...TLS_OPTIONS, secureOptions: constants.SSL_OP_NO_TICKET });
   }
 
   /** Connects with TLS, and calls `onReady` when the other end has proved that it has the secret. */
@@ -49,7 +44,7 @@ export class Secret {
       // The pre-shared key authenticates the server, so there is no certificate to check.
       checkServerIdentity: () => undefined,
     };
-    return connectTls(options, onReady);
+    return this.#tls.connect(options, onReady);
   }
 
   /**
@@ -58,7 +53,7 @@ export class Secret {
    */
   accept(socket: Socket, onReady: (tlsSocket: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
-    const tlsSocket = new TLSSocket(socket, options);
+    const tlsSocket = new this.#tls.TLSSocket(socket, options);
     return tlsSocket.once('secure', () => onReady(tlsSocket));
   }
 }

@@ -1,10 +1,11 @@
 /**
  * TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors.
+ * Like the other modules for TLS, it looks up `node:tls` and `node:crypto` where it uses them. Loading `node:tls`
+ * parses all root certificates, which takes half as long as the start of Node.js.
  */
 
-import { X509Certificate, createPrivateKey } from 'node:crypto';
+import type { X509Certificate } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
-import { connect as connectTls, createSecureContext } from 'node:tls';
 import { OxideError, PermanentError, getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import type { Address } from '../address.ts';
@@ -40,7 +41,7 @@ export function checkCertificates({ ca, cert, key }: Certificates): void {
  * type. If the types differ, the port would open but every handshake would fail.
  */
 function checkKeyMatchesCertificate(cert: string, key: string): void {
-  const privateKey = createPrivateKey(key);
+  const privateKey = process.getBuiltinModule('node:crypto').createPrivateKey(key);
   const position = parseCertificateChain(cert).findIndex((each) => each.checkPrivateKey(privateKey));
   if (position === 0) return;
   const reason =
@@ -53,20 +54,22 @@ function checkKeyMatchesCertificate(cert: string, key: string): void {
 /** Parses all certificates in a PEM text. */
 export function parseCertificateChain(pem: string): readonly X509Certificate[] {
   const texts = pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return texts.map((text) => new X509Certificate(text));
+  return texts.map((text) => new (process.getBuiltinModule('node:crypto').X509Certificate)(text));
 }
 
 function checkPem(
   description: string,
   { ca, cert, key }: { [K in keyof Certificates]: Certificates[K] | undefined },
 ): void {
+  if ((ca ?? cert ?? key) === undefined) return;
+
   const texts = [ca, cert].filter((text) => text !== undefined);
   try {
     // OpenSSL would treat text without a certificate as an empty list of authorities.
     if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----'))) {
       throw new Error('none found in PEM format');
     }
-    createSecureContext(omitUndefined({ ca, cert, key }));
+    process.getBuiltinModule('node:tls').createSecureContext(omitUndefined({ ca, cert, key }));
   } catch (cause) {
     const reason = FAILURE_REASONS.get(getErrorCode(cause)) ?? getErrorMessage(cause);
     throw new OxideError('bad_request', `Cannot use the ${description}: ${reason}`, { cause });
@@ -127,10 +130,11 @@ export function dial(
   // SNI does not allow IP addresses. `ALPNProtocols` is set because Go servers speak HTTP/2 only if the client offers
   // it.
   const sniOptions = isIP(host) === 0 ? { servername: host } : {};
+  const tlsOptions = { ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] };
   const socket =
     certificates === undefined
       ? tcpSocket.once('connect', onReady)
-      : connectTls({ ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] }, onReady);
+      : process.getBuiltinModule('node:tls').connect(tlsOptions, onReady);
 
   for (const layer of new Set([tcpSocket, socket])) {
     layer.unref();
