@@ -35,7 +35,7 @@ async function startBench(options: string, env = process.env) {
 
 test(
   'the benchmark has a figure in every row, for etcd and for an engine',
-  { ...requireLinux('etcd'), ...DEEP, timeout: 600_000 },
+  { ...requireLinux('etcd', 'etcdctl'), ...DEEP, timeout: 600_000 },
   async () => {
     const { data, output, exitCode } = await startBench(
       '--stores etcd,lsm --keys 1200 --rounds 5 --scale 0.05 --warm 0 --starts 1 --fills 1',
@@ -47,7 +47,7 @@ test(
         ?.length,
     ).toBeGreaterThanOrEqual(22);
     // A CPU time may be too short to measure, and then has no ratio.
-    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(36);
+    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(37);
     expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
     expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(100);
     expect(details).toContain('YCSB C (reads), 1,200 keys of 1 KB, p99 in ms');
@@ -103,6 +103,12 @@ test('a workload runs alone by its name, and an unknown name is an error', requi
 
   const misspelled = await startBench('--stores memory --only wach');
   expect(await misspelled.exitCode).toBe(64);
+});
+
+test('the command line is measured beside etcdctl', requireLinux('etcd', 'etcdctl'), async () => {
+  const { output, exitCode } = await startBench('--stores etcd,memory --only get-command --rounds 1 --warm 0');
+  expect(await exitCode, output.stderr).toBe(0);
+  expect(output.stdout).toMatch(/`etcdctl get`, CPU of the command in ms +\| +[\d.]+ \| +[\d.]+ \(/);
 });
 
 test('rejected requests, missing data and failed swaps do not count as throughput', requireLinux(), async () => {

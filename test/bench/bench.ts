@@ -21,7 +21,7 @@ import { FIRST_PUTS, type Probe, SMALL_REQUESTS, type Suite, type Workload, list
 
 const NAMES_BY_SUITE = listSuites().map(({ workloads }) => workloads.map(({ name }) => name));
 const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints Markdown tables. All stores have their default
-settings. It needs Linux, etcd and an idle machine, and takes about half an hour.
+settings. It needs Linux, etcd, etcdctl and an idle machine, and takes about half an hour.
 
 First the stores take short turns at these workloads. A turn lasts until its snapshots and merges have ended.
 ${NAMES_BY_SUITE.map((names) => `  ${names.join(', ')}`).join('\n')}
@@ -128,7 +128,7 @@ function requireEtcd(): string {
   if (status === 0) return /\d+\.\d+\.\d+/.exec(stdout)?.[0] ?? 'unknown';
   return exitWithError(
     69,
-    'etcd is not on the PATH. Install it (on Debian: apt install etcd-server), or run with --stores memory,lsm.',
+    'etcd is not on the PATH. Install it with etcdctl (on Debian: apt install etcd-server etcd-client), or run with --stores memory,lsm.',
   );
 }
 

@@ -1,6 +1,6 @@
 /** Runs three processes of etcd or of Oxide-KV on loopback, with their default settings. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,11 +32,17 @@ export function findExecutable(checkout: string): string {
   return join(checkout, 'dist', 'bin', 'oxide-kv.js');
 }
 
-function parseCpuMs(stat: string): number {
-  // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and
-  // `stime`.
+/** Returns the CPU time of a process, or that of its children that have ended. */
+function parseCpuMs(stat: string, owner: 'self' | 'children' = 'self'): number {
+  // The command name is in parentheses and may contain spaces. The 12th to 15th fields after it are `utime`, `stime`,
+  // `cutime` and `cstime`.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK;
+  const first = owner === 'self' ? 11 : 13;
+  return (Number(fields[first]) + Number(fields[first + 1])) * MS_PER_TICK;
+}
+
+export function readChildrenCpuMs(): number {
+  return parseCpuMs(readFileSync('/proc/self/stat', 'utf8'), 'children');
 }
 
 export class StoreCluster {
@@ -80,6 +86,16 @@ export class StoreCluster {
     const connection = new Connection(this.getClientPort(id));
     this.#connections.add(connection);
     return connection;
+  }
+
+  /** Reads a key with the store's own command line, and returns the output. */
+  runGetCommand(key: string): string {
+    const endpoint = `127.0.0.1:${this.getClientPort(1)}`;
+    // With this variable, Node.js parses all its root certificates at each start.
+    const options = { encoding: 'utf8', env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined } } as const;
+    return this.#store.kind === 'etcd'
+      ? execFileSync('etcdctl', ['get', key, '--endpoints', endpoint], options)
+      : execFileSync(process.execPath, [findExecutable(this.#store.checkout), 'get', key, '-e', endpoint], options);
   }
 
   /** Closes all connections, which ends all work that uses them. */

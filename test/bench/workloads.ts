@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import type { LoadClient } from './load-client.ts';
 import type { Load } from './load-runner.ts';
 import { VALUE } from './requests.ts';
-import type { StoreCluster } from './store-cluster.ts';
+import { type StoreCluster, readChildrenCpuMs } from './store-cluster.ts';
 import { type Row, formatNumber } from './table.ts';
 
 export interface Workload extends Load {
@@ -39,6 +39,7 @@ export const FIRST_PUTS: Load = { count: 5000, clients: 64, run: (client) => cli
 const YCSB_KEYS = 200_000;
 const KEYS_PER_TXN = 50;
 const IDLE_SECONDS = 2;
+const COMMANDS_PER_TURN = 10;
 
 const source = new Random('values');
 const BINARY = Buffer.from(Array.from({ length: 100_000 }, () => source.int(0, 255))).toString('latin1');
@@ -272,6 +273,23 @@ async function measureRestartCpu(cluster: StoreCluster): Promise<readonly number
   return [cluster.readCpuMs()];
 }
 
+const COMMAND_SUITE: Suite = {
+  preparations: [{ count: 1, clients: 1, run: (client) => client.put('greeting', 'hello') }],
+  workloads: [
+    {
+      name: 'get-command',
+      rows: [{ label: '`oxide-kv get` or `etcdctl get`, CPU of the command in ms' }],
+      async measure(cluster) {
+        const startCpuMs = readChildrenCpuMs();
+        for (let i = 0; i < COMMANDS_PER_TURN; i++) {
+          if (!cluster.runGetCommand('greeting').includes('hello')) throw new Error('the command printed no value');
+        }
+        return [(readChildrenCpuMs() - startCpuMs) / COMMANDS_PER_TURN];
+      },
+    },
+  ],
+};
+
 const IDLE_SUITE: Suite = {
   preparations: [],
   // In its first minute, a node also spends CPU time on compiling its code.
@@ -300,6 +318,7 @@ export function listSuites(keysMax: number = YCSB_KEYS): readonly Suite[] {
     // Each lock takes three writes.
     createRestartSuite('restart-locks', '400 locks', { count: 400, clients: 1, run: passOldLock }),
     createRestartSuite('restart-puts', '1,200 puts', { count: 1200, clients: 1, run: putSmall }),
+    COMMAND_SUITE,
     IDLE_SUITE,
   ];
 }
