@@ -16,6 +16,7 @@ import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import { readFreeBytes } from '../../src/storage/files.ts';
 import { getParentPath, readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
@@ -89,6 +90,16 @@ function holdCloses(): (() => void)[] {
   return heldCloses;
 }
 
+function fakeStatfs(fields: object): void {
+  const stats = Object.assign(nodeFs.statfsSync('.'), fields);
+  const statfsSpy = vi.spyOn(nodeFs, 'statfsSync').mockReturnValue(stats);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    statfsSpy.mockRestore();
+    syncBuiltinESMExports();
+  });
+}
+
 describe('NodeFileSystem', () => {
   test.each([
     ['in fragments', { blocks: 9, bavail: 2, bsize: 2 ** 20, frsize: 4096 }, 8192],
@@ -96,15 +107,13 @@ describe('NodeFileSystem', () => {
     ['as 0 on a full disk', { blocks: 9, bavail: 0 }, 0],
     ['as unlimited on a file system without a size', { blocks: 0, bavail: 0 }, Infinity],
   ])('counts the free space %s', (_, fields, expectedBytes) => {
-    const root = temporaryDirectory();
-    const stats = Object.assign(nodeFs.statfsSync(root), fields);
-    const statfsSpy = vi.spyOn(nodeFs, 'statfsSync').mockReturnValue(stats);
-    syncBuiltinESMExports();
-    onTestFinished(() => {
-      statfsSpy.mockRestore();
-      syncBuiltinESMExports();
-    });
-    expect(new NodeFileSystem().freeBytes(root)).toBe(expectedBytes);
+    fakeStatfs(fields);
+    expect(new NodeFileSystem().freeBytes('.')).toBe(expectedBytes);
+  });
+
+  test('does not guess the free space if Node.js leaves out the size of a fragment', () => {
+    fakeStatfs({ frsize: undefined });
+    expect(() => readFreeBytes(new NodeFileSystem(), '.')).toThrow('needs Node.js 26.1 or newer');
   });
 
   test('accepts a directory that another process creates at the same moment', () => {
