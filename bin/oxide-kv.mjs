@@ -4,6 +4,9 @@
 import { existsSync } from 'node:fs';
 import './check-node.mjs';
 
+// With source maps, stack traces name the TypeScript files. The published package has no source maps.
+if (process.env.OXIDE_KV_DEBUG === '1') process.setSourceMapsEnabled(true);
+
 // Node.js 12 cannot parse a top-level `await`, and so would not reach the version check.
 const setup = existsSync(new URL('setup.mjs', import.meta.url)) ? import('./setup.mjs') : Promise.resolve();
 void setup.then(() => import('../dist/bin/oxide-kv.js'));
