@@ -13,8 +13,9 @@ import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, createConventionError } from './code-error.ts';
 import type { LoopCounter } from './loops.ts';
+import { mayHaveModuleState } from './module-state.ts';
 import { SourceLines } from './source-lines.ts';
-import { IMPORT_VARIABLE, mayHaveModuleState, replaceImportMeta, tokenize } from './syntax.ts';
+import { IMPORT_VARIABLE, replaceImportMeta, tokenize } from './syntax.ts';
 
 const FILE_BYTES_MAX = 1 << 20;
 

@@ -121,30 +121,14 @@ export function replaceImportMeta(text: string, tokens: readonly Token[]): strin
   return result + text.slice(result.length);
 }
 
-/**
- * Whether a module may have mutable top-level state. The result is false only if the module declares nothing but
- * classes, functions, enums and literal constants.
- */
-export function mayHaveModuleState(tokens: readonly Token[]): boolean {
-  let depth = 0;
-  return tokens.some(({ type, text }, i) => {
-    const isTopLevel = depth === 0;
-    if (['(', '[', '{', '${'].includes(type)) depth += 1;
-    if ([')', ']', '}'].includes(type)) depth -= 1;
-    if (['static', 'global', 'globalThis', 'var'].includes(text)) return true;
-    if (!isTopLevel) return false;
-    if (text === '=') return !/^(?:num|string) [;,]$/.test(`${tokens[i + 1]?.type} ${tokens[i + 2]?.type}`);
-    return text === 'let' || (text === '(' && tokens[i - 2]?.type !== 'function');
-  });
-}
-
 /** Joins some tokens with spaces, and writes all quotes as single ones. */
 function joinTexts(tokens: readonly Token[], start: number, count: number): string {
   const texts = tokens.slice(start, start + count).map(({ text }) => text);
   return texts.join(' ').replaceAll('"', "'");
 }
 
-function isMemberName(tokens: readonly Token[], index: number): boolean {
+/** Whether a token names a member of an object, as in `a.b`, and is therefore neither a keyword nor a variable. */
+export function isMemberName(tokens: readonly Token[], index: number): boolean {
   return ['.', '?.', '#'].includes(tokens[index - 1]?.type ?? '');
 }
 
