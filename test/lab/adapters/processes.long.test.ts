@@ -52,6 +52,8 @@ describe('a node behind an adapter', { ...requireLinux('python3', 'go', 'gofmt',
     ['items = {"a": []}', 'items["a"].append(0); count = len(items["a"])'],
     ['def add(items=[]):\n    items.append(0)\n    return len(items)', 'count = add()'],
     ['import util', 'util.count += 1; count = util.count'],
+    ['', 'import util; util.count += 1; count = util.count'],
+    ['def add():\n    add.count += 1\nadd.count = 0', 'add(); count = add.count'],
   ])('shares no variables in Python, and loses them in a crash: %j', async ([declaration, statement]) => {
     const source = `${declaration}
 class Raft:

@@ -1,5 +1,6 @@
 """Loads the student's modules once for each node, as if each had a process."""
 
+import builtins
 import gc
 import importlib.util
 import sys
@@ -24,25 +25,78 @@ class Modules:
     thousand starts would be slow, so has_changed() tells when it is necessary.
     """
 
+    # The copy whose modules are in sys.modules.
+    active = None
+
     def __init__(self):
-        for name, module in list(sys.modules.items()):
-            if is_student_module(module):
-                del sys.modules[name]
+        self.module_by_name = {}
+        self.variables = []
+        self.is_loading = False
+        self.load(self.load_entry)
+
+    def load_entry(self):
         spec = importlib.util.spec_from_file_location(ENTRY_NAME, ENTRY_PATH)
         self.entry = sys.modules[ENTRY_NAME] = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(self.entry)
 
+    def load(self, run_import):
+        """Runs an import on this copy, and takes in the modules that it adds."""
+        if self.is_loading:
+            return run_import()
+        if Modules.active is not self:
+            for name in Modules.active.module_by_name if Modules.active else ():
+                sys.modules.pop(name, None)
+            sys.modules.update(self.module_by_name)
+            Modules.active = self
+
+        module_count = len(sys.modules)
+        self.is_loading = True
+        try:
+            return run_import()
+        finally:
+            self.is_loading = False
+            if len(sys.modules) != module_count:
+                self.add_new_modules()
+
+    def add_new_modules(self):
+        new_modules = {
+            name: module
+            for name, module in list(sys.modules.items())
+            if is_student_module(module) and name not in self.module_by_name
+        }
+        self.module_by_name.update(new_modules)
+        for module in new_modules.values():
+            module.__lab_modules__ = self
+        self.variables.append(Variables(new_modules))
+
+    def has_changed(self):
+        return any(each.has_changed() for each in self.variables)
+
+
+def import_own_copy(name, globals=None, locals=None, fromlist=(), level=0):
+    """An import within a function runs when sys.modules may belong to another node."""
+    owner = (globals or {}).get("__lab_modules__")
+    if owner is None:
+        return import_module(name, globals, locals, fromlist, level)
+    return owner.load(lambda: import_module(name, globals, locals, fromlist, level))
+
+
+import_module = builtins.__import__
+builtins.__import__ = import_own_copy
+
+
+class Variables:
+    """The variables of some modules, and their values directly after the import."""
+
+    def __init__(self, modules):
         self.namespaces = []
         self.objects = []
-        self.find_variables()
+        self.find_variables(modules)
         self.first_values = self.list_values()
 
-    def find_variables(self):
+    def find_variables(self, modules):
         """Collects the student's modules and classes, and all objects within them."""
-        modules = {
-            name for name, each in sys.modules.items() if is_student_module(each)
-        }
-        unvisited = [sys.modules[name] for name in modules]
+        unvisited = list(modules.values())
         visited_ids = set()
         while unvisited:
             value = unvisited.pop()
@@ -60,7 +114,7 @@ class Modules:
                     unvisited += vars(value).values()
             elif isinstance(value, FunctionType):
                 if value.__module__ in modules:
-                    unvisited += [value.__defaults__, value.__kwdefaults__]
+                    unvisited += [value.__defaults__, value.__kwdefaults__, vars(value)]
                     unvisited += value.__closure__ or ()
             elif not isinstance(value, BuiltinFunctionType):
                 self.objects.append(value)
