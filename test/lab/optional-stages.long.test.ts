@@ -8,7 +8,13 @@ import { formatReport } from '../../src/lab/report/report.ts';
 import { checkProgram } from '../../src/lab/search/search.ts';
 import { DEEP, IS_DEEP_RUN, sampleRows } from '../support/tags.ts';
 import { withFixture } from './fixtures.ts';
-import { COMPLETE_SOLUTION, OPTIONAL_BUGS, OPTIONAL_SOLUTIONS, type OptionalFixture } from './optional-stages.ts';
+import {
+  COMPLETE_SOLUTION,
+  MISPLACED_DATA,
+  OPTIONAL_BUGS,
+  OPTIONAL_SOLUTIONS,
+  type OptionalFixture,
+} from './optional-stages.ts';
 import { checkFixture, findCodeError } from './verdicts.ts';
 
 type StageOutcome = Omit<LabResult, 'seed' | 'notes' | 'outcome'> & Partial<LabResult>;
@@ -37,6 +43,17 @@ describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i'
     const failure = outcome?.kind === 'failed' ? outcome.failure : expect.unreachable('The bug was not found');
     expect(failure.cause).toMatchObject({ step: expect.any(Number), text: expect.stringMatching(bug.hint) });
     expect(failure.reread).toContain(bug.rule);
+  });
+
+  test.for(MISPLACED_DATA)('the report on "$name" marks no other step than the mistake', async (bug) => {
+    const { outcome } = await checkStage(bug, seed);
+    const { cause, steps, error } = outcome?.kind === 'failed' ? outcome.failure : expect.unreachable();
+    expect(cause?.text).toMatch(bug.hint);
+    expect(error?.remedy ?? '').not.toContain('placeholder');
+
+    const markedStep = cause?.step === undefined ? undefined : steps[cause.step];
+    const sendsSnapshot = markedStep?.sent.some(({ type }) => type === 'InstallSnapshot') === true;
+    expect(bug.markedKind === 'send' && sendsSnapshot ? 'send' : markedStep?.input.kind).toBe(bug.markedKind);
   });
 });
 

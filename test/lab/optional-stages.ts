@@ -1,7 +1,7 @@
 /** Correct and wrong nodes for the optional stages: 5, snapshots, and 6, reads. */
 
 import { OPTIONAL_RULES, RULES } from '../../src/lab/diagnose/figure2.ts';
-import type { Stage } from '../../src/lab/protocol.ts';
+import type { FailureStep, Stage } from '../../src/lab/protocol.ts';
 import { type Edit, type Fixture, STRICT_CHECK_QUORUM, createOutboxEdits } from './fixtures.ts';
 
 export interface OptionalFixture extends Fixture {
@@ -11,6 +11,12 @@ export interface OptionalFixture extends Fixture {
 export interface OptionalBug extends OptionalFixture {
   /** The report must name this rule, and its hint must match `hint`. */
   readonly rule: string;
+  readonly hint: RegExp;
+}
+
+export interface MisplacedData extends OptionalFixture {
+  /** The kind of step that the report must mark, if the run shows the mistake. `send` is a step that sends a snapshot. */
+  readonly markedKind: FailureStep['input']['kind'] | 'send' | undefined;
   readonly hint: RegExp;
 }
 
@@ -159,6 +165,123 @@ function createSnapshotReplyEdits(statement: string): readonly Edit[] {
     ],
   ];
 }
+
+function createMisplacedData(
+  name: string,
+  markedKind: MisplacedData['markedKind'],
+  hint: RegExp,
+  ...edits: readonly Edit[]
+): MisplacedData {
+  return { name, stage: 5, file: 'snapshots.ts', edits, markedKind, hint };
+}
+
+const START_OF_OFFER = 'onSnapshot(index: number, data: string) {';
+const START_OF_CONSTRUCTOR = 'Object.assign(this, saved);';
+const STAGE_4_FIELDS = 'currentTerm: this.currentTerm, votedFor: this.votedFor, log: this.log';
+const LOW_OFFER: Edit = [START_OF_OFFER, `${START_OF_OFFER} index -= 1;`];
+
+/** This edit makes the node persist `fields` when it gets a command, and not call `save`. */
+function createCommandWriteEdit(fields: string): Edit {
+  return ['command }); this.save();', `command }); this.io.persist({ ${fields} });`];
+}
+
+const EMPTY_LATER_WRITE = createCommandWriteEdit(
+  `${STAGE_4_FIELDS}, snapshotIndex: this.snapshotIndex, snapshotData: ''`,
+);
+
+/** With these edits, neither writes nor messages show the data, which is correct. */
+const ENCODED_DATA: readonly Edit[] = [
+  ['this.snapshotData = data;', 'this.snapshotData = btoa(data);'],
+  ['io.restore(this.snapshotData)', 'io.restore(atob(this.snapshotData))'],
+  ['io.restore(m.data)', 'io.restore(atob(m.data))'],
+];
+
+/** With these edits, the node keeps the last entry that its data covers, and knows that. That is correct too. */
+const TRAILING_ENTRY: readonly Edit[] = [
+  LOW_OFFER,
+  [
+    'this.lastApplied = this.snapshotIndex;',
+    'this.snapshotIndex; this.lastApplied = this.snapshotIndex && this.snapshotIndex + 1;',
+  ],
+  [END_OF_INSTALL, 'this.commitIndex = m.lastIndex; this.lastApplied = m.lastIndex + 1;'],
+];
+
+/** These nodes lose the data of a snapshot, or part it from its index. The violation comes later, often elsewhere. */
+export const MISPLACED_DATA: readonly MisplacedData[] = [
+  createMisplacedData(
+    'later write with empty data',
+    'command',
+    /"snapshotData":"".* lacks the data/,
+    EMPTY_LATER_WRITE,
+  ),
+  createMisplacedData(
+    'later write without encoded data',
+    'command',
+    /lacks the data/,
+    EMPTY_LATER_WRITE,
+    ...ENCODED_DATA,
+  ),
+  createMisplacedData('later write without data, so no restore', 'command', /lacks the data/, EMPTY_LATER_WRITE, [
+    'if (this.snapshotIndex > 0)',
+    'if (this.snapshotData)',
+  ]),
+  createMisplacedData(
+    'later write from stage 4',
+    'command',
+    /lacks the index and the data/,
+    createCommandWriteEdit(STAGE_4_FIELDS),
+  ),
+  createMisplacedData('all writes from stage 4', 'snapshot', /lacks the index and the data/, [
+    'snapshotIndex: this.snapshotIndex, snapshotData: this.snapshotData,',
+    '',
+  ]),
+  createMisplacedData('data written after the index', 'snapshot', /between two writes/, [
+    'this.snapshotData = data;',
+    'this.save(); this.snapshotData = data;',
+  ]),
+  createMisplacedData('constructor ignores the data', 'restart', /restarts from .*state after.* but passes ""/, [
+    START_OF_CONSTRUCTOR,
+    `${START_OF_CONSTRUCTOR} this.snapshotData = '';`,
+  ]),
+  createMisplacedData('constructor does not keep the data', undefined, /restarted/, [
+    'io.restore(this.snapshotData);',
+    "io.restore(this.snapshotData); this.snapshotData = '';",
+  ]),
+  createMisplacedData('message without data', 'send', /sends its snapshot .* without/, [
+    'data: this.snapshotData,',
+    '',
+  ]),
+  createMisplacedData('message with too high an index', 'send', /stores that under index/, [
+    'lastIndex: this.snapshotIndex, lastTerm: this.log[0].term,',
+    'lastIndex: this.commitIndex, lastTerm: this.at(this.commitIndex).term,',
+  ]),
+  createMisplacedData('offer stored under too low an index', 'snapshot', /is offered/, LOW_OFFER),
+  createMisplacedData(
+    'encoded offer stored under too low an index',
+    'snapshot',
+    /is offered/,
+    LOW_OFFER,
+    ...ENCODED_DATA,
+  ),
+  {
+    ...createMisplacedData('too low an index, counted from 0', 'snapshot', /is offered/, ...ZERO_BASED_SNAPSHOTS, [
+      'onSnapshot(index, data, term = this.termAt(index)) {',
+      'onSnapshot(index, data, term) { if (term === undefined) term = this.termAt(--index);',
+    ]),
+    file: 'zero-based.ts',
+  },
+  createMisplacedData('data of a late offer kept', 'snapshot', /gets the older/, [
+    START_OF_OFFER,
+    `${START_OF_OFFER} this.snapshotData = data;`,
+  ]),
+  createMisplacedData(
+    'kept entry, and install without restore',
+    'message',
+    /does not call io.restore/,
+    ...TRAILING_ENTRY,
+    ['this.io.restore(m.data);', ''],
+  ),
+];
 
 /** Random runs rarely find these mistakes, so the scripts must. */
 export const SCRIPTED_BUGS: readonly OptionalBug[] = [

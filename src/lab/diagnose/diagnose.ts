@@ -34,7 +34,7 @@ import {
   detectWrongVote,
 } from './mistakes.ts';
 import { explainStaleRead, explainUnansweredRead } from './reads.ts';
-import { addSnapshotContext, findSnapshotMistake } from './snapshots.ts';
+import { addSnapshotContext, correctRemedy, findSnapshotMistake } from './snapshots.ts';
 import { explainUnappliedCommand, explainLostLeader, explainNoLeader, explainMessageStorm } from './stalls.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
@@ -162,8 +162,14 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
 }
 
 /** Diagnoses a run that has ended with a violation. `cause.step` in the result is an index into `simulation.steps`. */
-export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
+export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread' | 'error'> {
   const trace = createTrace(simulation);
+  const { error } = violation.details;
+  return { ...(error && { error: correctRemedy(trace, error) }), ...explainViolation(trace, violation) };
+}
+
+function explainViolation(trace: Trace, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
+  const { simulation } = trace;
   // A mistake with a snapshot makes the steps of Figure 2 look wrong, so it is looked for first.
   const finding = simulation.hasSnapshots
     ? (findSnapshotMistake(trace, violation) ?? addSnapshotContext(findCause(trace, violation)))

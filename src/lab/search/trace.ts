@@ -12,7 +12,7 @@ import type { Message, Step, LabSimulation } from './simulation.ts';
 type MessagePurpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
 
 /** A message, with the step that sent it. */
-interface TracedMessage extends Message {
+export interface TracedMessage extends Message {
   readonly purpose: MessagePurpose;
   readonly sendingStep: TracedStep;
   /** The state of the sender at the end of that step. */
