@@ -1,19 +1,14 @@
 /** Splits a student's file into tokens, and finds the valid TypeScript that the lab cannot run. */
 
-import { createRequire } from 'node:module';
-import type * as Parser from 'sucrase/dist/types/parser/index.js';
-import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
+// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its
+// public API, so the version of Sucrase is pinned.
+import { parse } from 'sucrase/dist/parser/index.js';
+import { formatTokenType } from 'sucrase/dist/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { type Location, createConventionError } from './code-error.ts';
 import { ASYNC_REMEDY } from './globals.ts';
 import type { Token } from './loops.ts';
-
-// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its
-// public API, so the version of Sucrase is pinned.
-const requirePackage = createRequire(import.meta.url);
-const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
-const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
 
 /**
  * The student's code runs as a function, where `import.meta` would be a syntax error. This variable takes the place of
