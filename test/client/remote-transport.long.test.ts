@@ -97,7 +97,6 @@ describe('a client of one cluster', () => {
     const server = await openServer(blue);
     const kv = await connect(getServerEndpoint(server), LONG_TIMEOUT);
     closeLater(kv);
-    await kv.get('a');
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();
     await expect.poll(() => blue.openWatchCount).toBe(1);
@@ -158,7 +157,6 @@ describe('a client whose node is cut off from the majority', () => {
     const { first, second, leader, endpoints, cutOff } = await openMembers();
     const kv = await connect(endpoints.slice(0, 1));
     closeLater(kv);
-    await kv.get('a');
     const next = kv.watch('', { after: 1 })[Symbol.asyncIterator]().next();
     await expect.poll(() => first.openWatchCount).toBe(1);
     cutOff(status);
@@ -206,7 +204,6 @@ describe('a client whose node is cut off from the majority', () => {
     first.data.set('a', Buffer.from('0'));
     const kv = await connect(endpoints.slice(0, 1), { atMostOnce: true });
     closeLater(kv);
-    await kv.get('a');
     cutOff({ leader: undefined });
     const write = kv.set('a', '1');
     await kv.get('a');

@@ -77,6 +77,7 @@ export class RequestFixture {
         return node.machine;
       },
       catchUp: { isDone: true },
+      shardGuard: { findRefusal: () => undefined },
       lateChanges: { addKnownIndex: (request) => request, findRejection: () => undefined },
       timeoutMs,
       resendMs: 500,
