@@ -8,9 +8,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
+import { buildLockPut } from '../../../src/client/sharding/key-locks.ts';
 import { StoreClient } from '../../../src/client/store-client.ts';
 import { Cluster } from '../../../src/index.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { at } from '../../../src/lib/assert.ts';
+import { SHARD_MARKER_PREFIX } from '../../../src/net/shard-marker.ts';
 import { catchErrorCode, sendLine } from '../../cluster/support.ts';
 import { sharedDirectory } from '../../support/directories.ts';
 import { until } from '../../support/until.ts';
@@ -222,6 +225,40 @@ describe('commands on one of two shards', () => {
     await runCommand(['set', 'own', '1'], c);
     expect((await runCommand(['get', 'own'], `${a}+${c}`)).code).not.toBe(0);
     expect((await runCommand(['set', 'k1', ''], a)).code).toBe(0);
+  });
+});
+
+describe('a join whose client has died between the phases', () => {
+  /** The decision is stored on the cluster with the lower number, which is `a`. So the marker of `b` is locked. */
+  beforeEach(async () => {
+    const [first, second] = clusters.map((cluster) => cluster.client());
+    const markerKey = `${SHARD_MARKER_PREFIX}2`;
+    const writes = new Map([[markerKey, createPut(markerKey, '1 2')]]);
+    const lock = buildLockPut({ coordinator: 'carl', number: 1, home: 1 }, markerKey, {
+      reads: new Map(),
+      scans: [],
+      writes,
+    });
+    await first?.set(`${SHARD_MARKER_PREFIX}1`, '');
+    await second?.set(markerKey, '');
+    await second?.set(lock.key, lock.value);
+  });
+
+  test('is named in each refusal, and ends as advised', async () => {
+    const failure = { out: '', err: expect.stringMatching(/join is unfinished: any request for a key with all their/) };
+    for (const endpoint of [b, `etcd://${b}`]) {
+      expect(await runCommand(['set', 'k1', ''], endpoint)).toMatchObject(failure);
+    }
+    expect((await runCommand(['get', 'k1'], `${b}+${c}`)).err).toMatch(/unfinished join.*finishes it/);
+
+    expect(await runCommand(['set', 'k1', ''])).toMatchObject({ code: 0 });
+    expect((await runCommand(['get', 'k1'], b)).err).toMatch(/is one of 2 shards, [^.]*keys\n/);
+  });
+
+  test('is rolled back if the other cluster has been filled since', async () => {
+    expect(await runCommand(['set', 'own', ''], a)).toMatchObject({ code: 0 });
+    expect((await runCommand(['get', 'k1'])).err).toContain('cluster 1 already contains keys');
+    expect(await runCommand(['set', 'own', ''], b)).toMatchObject({ code: 0 });
   });
 });
 

@@ -1,10 +1,9 @@
 /** Tests that a program which names only one shard does not take it for the store. */
 
-import { once } from 'node:events';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { StoreClient } from '../../../src/client/store-client.ts';
+import { RemoteTransport } from '../../../src/client/remote-transport.ts';
 import { Cluster, type RemoteClient, connect, sharded } from '../../../src/index.ts';
-import { catchErrorCode } from '../../cluster/support.ts';
+import { SHARD_MARKER_PREFIX } from '../../../src/net/shard-marker.ts';
 import { LONG_TIMEOUT } from '../../support/client-timeouts.ts';
 
 const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
@@ -91,22 +90,18 @@ const joinShards = (): Promise<RemoteClient> => open(`${a}+${b}`);
 describe('a client that came before the shards', () => {
   beforeEach(() => Promise.all(clusters.map((cluster) => cluster.reset())).then(() => undefined));
 
-  test.each(Object.entries(CALLS))('is refused %s at once if it has seen no key', async (_, call) => {
+  test.each(Object.entries(CALLS))('is refused %s at once', async (_, call) => {
     const client = await open(a);
-    await client.get('settings');
+    await client.set('k1', '');
+    await client.delete('k1');
     await joinShards();
     await expect(call(client)).rejects.toMatchObject(refusal());
   });
 
-  test('is refused soon if it has seen a key, and works again once the cluster is a whole store', async () => {
+  test('works again once the cluster is a whole store', async () => {
     const client = await open(a);
-    // A value of the user's does not pass for a list of shards.
-    await client.set('k1', '1 2');
-    await client.delete('k1');
     await joinShards();
-    await expect.poll(() => catchErrorCode(client.get('k1'))).toBe('bad_request');
     await expect(client.set('k1', 'new')).rejects.toMatchObject(refusal());
-
     await clusters[0]?.reset();
     expect(await client.get('k1')).toBeUndefined();
   });
@@ -120,30 +115,35 @@ describe('a client that came before the shards', () => {
     expect(await outcome).toMatchObject(refusal());
   });
 
-  test('loses a lock that it has taken before it noticed them', async () => {
-    const client = await open(a);
-    await client.set('k1', '');
-    await client.delete('k1');
-    await joinShards();
-    // On a slow machine, the next check may have come first.
-    const outcome = await catchErrorCode(client.lock('job', (signal) => once(signal, 'abort'), { ttlMs: 1000 }));
-    expect(['none', 'bad_request']).toContain(outcome);
+  test('keeps the cluster from becoming a shard while it holds a lock', async () => {
+    await (await open(a)).lock('job', () => expect(joinShards()).rejects.toThrow('cluster 1 already contains keys'));
   });
 
-  test.each([false, true])(
-    'stops waiting for checks once there is a key (after a failed join: %s)',
-    async (hasFailed) => {
-      if (hasFailed) {
-        await (await open(b)).set('own', '');
-        await expect(joinShards()).rejects.toThrow('already contains keys');
-      }
-      const client = await open(a);
-      await client.set('k1', '');
-      await client.get('k1');
+  test('finds no trace of a join that was refused for the keys of another cluster', async () => {
+    await (await open(b)).set('own', '');
+    await expect(joinShards()).rejects.toThrow('cluster 2 already contains keys');
+    expect(await (await open(a)).scan('')).toEqual([]);
+  });
 
-      const query = vi.spyOn(StoreClient.prototype, 'query').mockReturnValue(new Promise(() => {}));
-      onTestFinished(() => query.mockRestore());
-      expect(await client.getText('k1')).toBe('');
+  test.each(['', '\0\0\0\x01', '\0d', '\0lock\0k', '\0m', '\0tx\0name', 'k'])(
+    'keeps its key %j, although an earlier attempt has left a marker',
+    async (key) => {
+      const client = await open(a);
+      await client.set(`${SHARD_MARKER_PREFIX}17`, '');
+      await client.set(key, 'own');
+      await expect(joinShards()).rejects.toThrow('cluster 1 already contains keys');
+      expect(await client.getText(key)).toBe('own');
     },
   );
+});
+
+test('a client sends nothing but its own requests to an empty store', async () => {
+  await clusters[0]?.reset();
+  const client = await open(a);
+  const send = vi.spyOn(RemoteTransport.prototype, 'send');
+  onTestFinished(() => send.mockRestore());
+  for (const key of KEYS) await client.get(key);
+
+  const requests = send.mock.calls.flatMap(([attempts]) => attempts.map(({ request }) => request));
+  expect(requests).toEqual(KEYS.map((key) => ({ kind: 'query', query: { kind: 'get', key }, refusesShard: true })));
 });
