@@ -1,14 +1,12 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
 
+import { once } from 'node:events';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '@commander-js/extra-typings';
-import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
-import { unreachable } from '../../lib/assert.ts';
+import { assert } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
-import { formatTable, formatCount } from '../../lib/units.ts';
-import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
-import type { ExplanationLine } from '../../sim/linearizability/explanation.ts';
-import { formatOperation, HistoryError, HistoryReader, type Operation } from '../../sim/linearizability/history.ts';
+import { SEARCH_STEPS_MAX } from '../../sim/linearizability/check.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
@@ -16,19 +14,15 @@ import { describeNonJsonLines } from '../io/file-form.ts';
 import { readChunks, readIfStream, rejectDirectory } from '../io/input-file.ts';
 import { ProgressLine } from '../io/progress.ts';
 import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
+import { type CheckerMessage, type Verdict, startChecker } from '../run/checker.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
 const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3 } as const;
 
-/** What can end a check before its history is read. */
-const READ_LIMIT_TEXTS = {
-  time: 'the time ran out while the history was read. Give a larger --budget-ms',
-  heap: 'the history is too large for this heap. Raise --max-old-space-size in NODE_OPTIONS, or record a shorter one',
-};
-
-const EXPLANATION_LINES_MAX = 40;
-const KEYS_SHOWN_MAX = 8;
+const OUT_OF_TIME_TEXT = 'the time ran out while the history was read. Give a larger --budget-ms';
+const OUT_OF_HEAP_TEXT =
+  'the history is too large for this heap. Raise --max-old-space-size in NODE_OPTIONS, or record a shorter one';
 
 const DESCRIPTION = joinParagraphs([
   'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
@@ -63,64 +57,66 @@ export function defineCommand(command: Command, context: CommandContext): void {
 }
 
 async function runCheck(path: string, flags: CheckFlags, context: Context): Promise<number> {
-  const { budgetMs } = flags;
   const progress = new ProgressLine(context, flags);
-  const deadlineMs = performance.now() + (budgetMs ?? Infinity);
-  // The quota of a store is half of the heap that the code leaves.
-  const heapBytes = 2 * computeHeapQuota(1);
-  const reader = new HistoryReader();
-  const readOptions = { reader, deadlineMs, heapBytes, progress };
-  const history = await readHistory(path, readOptions, context).catch((error: unknown) => {
-    progress.clear();
-    throw convertReadError(error);
-  });
-  if (typeof history === 'string') {
-    progress.clear();
-    if (flags.json) context.out.json({ result: 'undecided', operations: reader.operationCount, keys: [], steps: 0 });
-    else context.out.line(`Undecided: ${READ_LIMIT_TEXTS[history]}`);
-    return EXIT_CODES.undecided;
-  }
-
-  const result = checkHistory(history, {
-    stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
-    shouldStop: () => performance.now() > deadlineMs,
-    cacheBytesMax: (heapBytes - reader.neededHeapBytes) / 2,
-    onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
-  });
-  progress.clear();
-  if (flags.json) context.out.json(convertResultToJson(result, history));
-  else for (const line of formatResult(result, history)) context.out.dataLine(line);
-  return EXIT_CODES[result.kind];
+  const verdict = await fetchVerdict(path, flags, progress, context)
+    .catch((error: unknown) => Promise.reject(convertReadError(error)))
+    .finally(() => progress.clear());
+  if (flags.json) context.out.json(verdict.json);
+  else for (const line of verdict.lines) context.out.dataLine(line);
+  return EXIT_CODES[verdict.kind];
 }
 
-interface ReadOptions {
-  readonly reader: HistoryReader;
-  readonly deadlineMs: number;
-  readonly heapBytes: number;
-  readonly progress: ProgressLine;
-}
-
-/** Returns the history, or the limit that is reached before the end of the input. */
-async function readHistory(
+/** Passes the history to the checker's process. Only this process can read a path such as `/dev/fd/63`. */
+async function fetchVerdict(
   path: string,
-  { reader, deadlineMs, heapBytes, progress }: ReadOptions,
+  flags: CheckFlags,
+  progress: ProgressLine,
   context: Context,
-): Promise<readonly Operation[] | keyof typeof READ_LIMIT_TEXTS> {
+): Promise<Verdict> {
+  const deadlineMs = performance.now() + (flags.budgetMs ?? Infinity);
   rejectDirectory(path);
   const pipedBytes = await waitUntil(deadlineMs, readIfStream(path, 'read history', context));
-  if (pipedBytes === 'late') return 'time';
+  if (pipedBytes === 'late') return giveUp(OUT_OF_TIME_TEXT, 0);
+
+  using checker = startChecker(deadlineMs - performance.now());
+  await once(checker, 'spawn');
+  assert(checker.stdin !== null && checker.stderr !== null, 'The checker has no pipes');
+  const ended = Promise.all([text(checker.stderr), once(checker, 'close')]);
+  // A write fails if the checker has ended early, and its end says why.
+  const input = checker.stdin.on('error', () => undefined);
+  let readCount = 0;
+  let outcome: Verdict | Error | undefined;
+  checker.on('message', (message: CheckerMessage) => {
+    if (message.kind !== 'progress') {
+      outcome = message.kind === 'malformed' ? new CommandError('bad_request', message.problem) : message;
+      return;
+    }
+    readCount = message.readCount;
+    progress.show(message.text);
+  });
 
   let isFirstChunk = true;
   for await (const chunk of readChunks(path, pipedBytes, 'read history')) {
     const problem = isFirstChunk ? describeNonJsonLines(chunk) : undefined;
     if (problem !== undefined) throw new CommandError('bad_request', `Cannot read history: ${problem}`);
-    if (!isFirstChunk && performance.now() > deadlineMs) return 'time';
+    if (!isFirstChunk && performance.now() > deadlineMs) return giveUp(OUT_OF_TIME_TEXT, readCount);
     isFirstChunk = false;
-    reader.push(chunk);
-    if (reader.neededHeapBytes > heapBytes) return 'heap';
-    progress.show(`Read ${reader.operationCount} operations`);
+    const writeError = await new Promise((resolve) => input.write(chunk, resolve));
+    if (writeError instanceof Error) break;
   }
-  return reader.finish();
+  input.end();
+
+  const [errorText] = await ended;
+  if (outcome instanceof Error) throw outcome;
+  if (outcome !== undefined) return outcome;
+  // The system kills a process whose heap is larger than the free memory.
+  if (/out of memory/i.test(errorText) || checker.signalCode === 'SIGKILL') return giveUp(OUT_OF_HEAP_TEXT, readCount);
+  throw new Error(`The checker has ended with ${checker.signalCode ?? checker.exitCode}: ${errorText}`);
+}
+
+function giveUp(reason: string, operations: number): Verdict {
+  const json = { result: 'undecided', operations, keys: [], steps: 0 };
+  return { kind: 'undecided', json, lines: [`Undecided: ${reason}`] };
 }
 
 async function waitUntil<T>(deadlineMs: number, work: Promise<T>): Promise<T | 'late'> {
@@ -129,93 +125,8 @@ async function waitUntil<T>(deadlineMs: number, work: Promise<T>): Promise<T | '
   return await Promise.race([work, timeout]);
 }
 
-/** Gives a read error or a parse error its exit code. Returns any other error unchanged. */
+/** Gives an error of the input its exit code. Returns any other error unchanged. */
 function convertReadError(error: unknown): unknown {
-  if (![HistoryError, UsageError, CommandError, OxideError].some((kind) => error instanceof kind)) return error;
+  if (![UsageError, CommandError, OxideError].some((kind) => error instanceof kind)) return error;
   return new CommandError('bad_request', getErrorMessage(error), { cause: error, exitCode: EXIT_MALFORMED });
-}
-
-function convertResultToJson(result: CheckResult, history: readonly Operation[]): object {
-  const operations = history.length;
-  switch (result.kind) {
-    case 'linearizable':
-      return { result: 'linearizable', operations };
-    case 'undecided':
-      return { result: 'undecided', operations, keys: result.keys, steps: result.steps };
-    case 'violation': {
-      const { keys, explanation } = result;
-      const explanationSteps = explanation.lines.map(({ operation, text }) => {
-        const fields: unknown = JSON.parse(formatOperation(operation));
-        return { text, operation: fields };
-      });
-      return {
-        result: 'violation',
-        operations,
-        keys,
-        reason: explanation.reason,
-        explanation: explanationSteps,
-      };
-    }
-    default:
-      return unreachable(result);
-  }
-}
-
-function formatResult(result: CheckResult, history: readonly Operation[]): readonly string[] {
-  const countText = formatCount(history.length, 'operation');
-  switch (result.kind) {
-    case 'linearizable':
-      return [`Linearizable: ${countText}${formatOutcomes(history)}`];
-    case 'undecided': {
-      const steps = result.steps.toLocaleString('en');
-      return [
-        `Undecided after ${steps} steps: ${formatKeys(result.keys)}`,
-        'The other keys have no violation. For a verdict, use fewer concurrent clients on each key, or a larger --budget-ms',
-      ];
-    }
-    case 'violation': {
-      const { explanation, keys } = result;
-      if (explanation.lines.length === 0) return [`Not linearizable: ${formatKeys(keys)}`, explanation.reason];
-      const shownLines = formatExplanation(explanation.lines.slice(0, EXPLANATION_LINES_MAX), history);
-      const omittedCount = explanation.lines.length - EXPLANATION_LINES_MAX;
-      return [
-        `Not linearizable: ${formatKeys(keys)}. Of ${countText}, these show the violation:`,
-        ...shownLines,
-        ...(omittedCount > 0 ? [`… and ${omittedCount} more`] : []),
-        explanation.reason,
-      ];
-    }
-    default:
-      return unreachable(result);
-  }
-}
-
-function formatOutcomes(history: readonly Operation[]): string {
-  const unknownCount = history.filter(({ outcome }) => outcome === 'unknown').length;
-  const failedCount = history.filter(({ outcome }) => outcome === 'fail').length;
-  return unknownCount + failedCount === 0
-    ? ''
-    : `, of which ${failedCount} failed and ${unknownCount} had an unknown outcome`;
-}
-
-function formatKeys(keys: readonly string[]): string {
-  const shownKeys = keys.slice(0, KEYS_SHOWN_MAX).map((key) => JSON.stringify(key.slice(0, 80)));
-  const omittedText = keys.length > shownKeys.length ? ` and ${keys.length - shownKeys.length} more` : '';
-  return `${keys.length === 1 ? 'key' : 'keys'} ${shownKeys.join(', ')}${omittedText}`;
-}
-
-/**
- * Formats rows such as `#1 0.000 ms to 1.500 ms process 3 set "k" to "a"`. Times count from the start of the history.
- */
-function formatExplanation(lines: readonly ExplanationLine[], history: readonly Operation[]): readonly string[] {
-  let historyStart = history[0]?.start ?? 0n;
-  for (const { start } of history) if (start < historyStart) historyStart = start;
-  const formatTime = (time: bigint): string => `${(Number(time - historyStart) / 1e6).toFixed(3)} ms`;
-  const rows = lines.map(({ operation: { start, end, process }, text }, index) => [
-    `#${index + 1}`,
-    `${formatTime(start)} ${end === undefined ? 'without an end' : `to ${formatTime(end)}`}`,
-    `process ${process}`,
-    text,
-  ]);
-  return formatTable(rows).map((line) => `  ${line}`);
 }

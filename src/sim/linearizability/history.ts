@@ -27,7 +27,6 @@ import {
   parseJson,
   expectText,
 } from '../../lib/validate.ts';
-import { HeapEstimate } from './heap-estimate.ts';
 
 /** An operation on one key, with its response. The response fields are valid only if the outcome is `ok`. */
 export type Step =
@@ -171,7 +170,6 @@ export class HistoryReader {
   readonly #limits: HistoryLimits;
   readonly #lineSplitter: LineSplitter;
   readonly #operations: Operation[] = [];
-  readonly #heapEstimate: HeapEstimate = new HeapEstimate();
   #byteCount = 0;
   #lineCount = 0;
   #stepCount = 0;
@@ -183,11 +181,6 @@ export class HistoryReader {
 
   get operationCount(): number {
     return this.#operations.length;
-  }
-
-  /** The heap that the operations so far and their check need. */
-  get neededHeapBytes(): number {
-    return this.#heapEstimate.bytes;
   }
 
   /**
@@ -230,7 +223,6 @@ export class HistoryReader {
       throw new HistoryError(this.#lineCount, `more than ${stepsMax} transaction steps in total`);
     }
     this.#operations.push(operation);
-    this.#heapEstimate.addOperation(listSteps(operation.action));
   }
 
   #parse(json: string): Operation {

@@ -27,6 +27,12 @@ async function runCheck(
   return await runInProcess(['check', file, ...args], { isTty });
 }
 
+/** Returns the fields of a `set` of one key, or of a transaction that sets several. */
+function createWrite(keyNumbers: readonly number[]): object {
+  const ops = keyNumbers.map((number) => ({ op: 'set', key: `k${number}`, value: 'v' }));
+  return ops.length === 1 ? { ...ops[0] } : { op: 'txn', ops };
+}
+
 const STALE_READ_HISTORY = parseHistoryScript(
   '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
 );
@@ -138,7 +144,8 @@ describe('oxide-kv check', () => {
   });
 
   test.each([
-    ['few keys', (i: number) => ({ op: 'set', key: `k${i % 50}`, value: `v${i}` }), 50_000, 400_000],
+    ['few keys and one transaction', (i: number) => createWrite(i === 0 ? [0, 1] : [i % 300]), 60_000, 400_000],
+    ['small transactions', (i: number) => ({ op: 'txn', ops: [createWrite([i % 300])] }), 30_000, 300_000],
     ['one key', (i: number) => ({ op: 'set', key: 'k', value: `v${i % 7}` }), 10_000, 120_000],
     ['many keys', (i: number) => ({ op: 'set', key: `k${i}`, value: 'v' }), 20_000, 150_000],
     ['long values', (i: number) => ({ op: 'set', key: 'k', value: `${i}€`.padEnd(20_000) }), 300, 1500],
