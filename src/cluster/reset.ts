@@ -12,6 +12,8 @@ import type { ClusterHandle, ClusterNode } from './api.ts';
 import { type MembershipManager, TIMEOUT_MS } from './members.ts';
 
 const READY_POLL_MS = 20;
+/** The store is emptied at most this often, because a client that keeps running always has another request. */
+const CLEARINGS_MAX = 3;
 
 interface ResetContext {
   readonly cluster: Pick<ClusterHandle, 'heal' | 'node' | 'nodes' | 'view'>;
@@ -20,6 +22,8 @@ interface ResetContext {
   /** The client that deletes the keys and leases. */
   readonly client: StoreClient;
   readonly createClient: (options: ClientOptions) => StoreClient;
+  /** Calls `Node.endRequests` on all nodes, and resolves with whether it has returned true for any of them. */
+  readonly endRequests: () => Promise<boolean>;
   /** Called when the nodes have begun a new cluster, so that they no longer count as wiped. */
   readonly onFounded: () => void;
 }
@@ -38,11 +42,16 @@ export async function resetCluster(context: ResetContext): Promise<void> {
     context.onFounded();
   }
 
-  // A node that was frozen or cut off may still hold requests of the last test. It has forwarded them once it is ready.
-  await reconcileUntilReady(context);
-
-  // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.
-  await Promise.all([client.deleteRange(ALL_KEYS, { keepsReservedKeys: false }), client.revokeAllLeases()]);
+  // A node that was frozen or cut off may still hold requests of the last test, and would send them again by a timer.
+  // An attempt that is under way can outlast a deletion, so the last deletion must follow a moment without any request.
+  let hadRequests = true;
+  for (let count = 0; hadRequests && count < CLEARINGS_MAX; count++) {
+    hadRequests = await context.endRequests();
+    // Links keep their order, so the leader has all that a node has forwarded once that node is ready.
+    await reconcileUntilReady(context);
+    // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.
+    await Promise.all([client.deleteRange(ALL_KEYS, { keepsReservedKeys: false }), client.revokeAllLeases()]);
+  }
 
   // One of those requests may have added a member, and each node has yet to apply the deletion.
   await reconcileUntilReady(context);

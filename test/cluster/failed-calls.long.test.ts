@@ -78,7 +78,7 @@ describe('reset()', () => {
       await expectReset(cluster, 'n1 voter, n2 voter');
     }));
 
-  test('removes a member whose addition has waited at an isolated node', () =>
+  test('gains no member whose addition has waited at an isolated node', () =>
     runOnCluster(async (cluster) => {
       cluster.isolate(3);
       await sleepFor(cluster.time, 2000);
@@ -171,12 +171,12 @@ describe('reset()', () => {
       await expectReset(cluster, `${INITIAL_NODES}, n4 voter`);
     }));
 
-  test('discards a node whose removal has waited at an isolated node', () =>
+  test('keeps a node whose removal has waited at an isolated node', () =>
     runOnCluster(async (cluster) => {
       cluster.isolate(3);
       await sleepFor(cluster.time, 2000);
       await catchErrorCode(cluster.client({ node: 3, timeoutMs: 1 }).changeMembers([{ kind: 'remove', node: 3 }]));
-      await expectReset(cluster, 'n1 voter, n2 voter');
+      await expectReset(cluster, INITIAL_NODES);
     }));
 
   test('throws if all nodes were wiped after a change of members', () =>

@@ -113,6 +113,17 @@ describe('FaultyTransport', () => {
     expect(sentNumbers.filter((number) => number === 1)).toHaveLength(100 * delays.length);
   });
 
+  test('drops the frames that a past fault delays, and keeps those with the delay of a healthy link', () => {
+    const { links, transport, sentNumbers, timers } = new Fixture();
+    for (const delayMs of [20, 5000, 20]) {
+      links.set(1, 2, { ...HEALTHY, delayMs });
+      transport.send(2, [createNumberedEnvelope(delayMs)]);
+    }
+    transport.dropLateFrames();
+    for (const { run } of timers) run();
+    expect(sentNumbers).toEqual([20, 20]);
+  });
+
   test('passes frames for a node outside the link table straight to the inner transport', () => {
     const { transport, sentNumbers } = new Fixture();
     transport.send(LINK_NODE_ID_MAX + 1, [createNumberedEnvelope(1)]);

@@ -1,0 +1,105 @@
+/** Tests that no write whose call has ended takes effect after `reset()`, whatever fault has held that write back. */
+
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect, test } from 'vitest';
+import { sleepFor } from '../../src/client/clock.ts';
+import { StoreClient } from '../../src/client/store-client.ts';
+import type { ClusterHandle } from '../../src/cluster/api.ts';
+import { assert } from '../../src/lib/assert.ts';
+import type { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { runInVirtualTime } from '../client/cluster/virtual-fixture.ts';
+import { sharedCluster } from './support.ts';
+
+type TestedCluster = Pick<ClusterHandle, 'client' | 'isolate' | 'link' | 'node' | 'nodes'>;
+
+/** Each fault holds back the writes at n1, which leads, or at n2. */
+const FAULTS = {
+  'an isolated follower': (cluster) => cluster.isolate(2),
+  'an isolated leader': (cluster) => cluster.isolate(1),
+  'a link that loses everything': (cluster) => cluster.link(2, 1, { loss: 1 }),
+  'a slow link': (cluster) => cluster.link(2, 1, { delayMs: 1000 }),
+  'a frozen follower': (cluster) => cluster.node(2).freeze(),
+  'a frozen leader': (cluster) => cluster.node(1).freeze(),
+  'a crashed majority': (cluster) => Promise.all([1, 3].map((id) => cluster.node(id).crash())),
+  'slow disks': (cluster) => cluster.nodes.map((node) => node.setDisk('slow')),
+  'full disks': (cluster) => cluster.nodes.map((node) => node.setDisk('full')),
+} satisfies Record<string, (cluster: TestedCluster) => unknown>;
+
+function createClient(cluster: TestedCluster, options: Parameters<TestedCluster['client']>[0]): StoreClient {
+  const client = cluster.client(options);
+  assert(client instanceof StoreClient, 'Expected a client that can grant leases');
+  return client;
+}
+
+/** Writes a key and grants a lease at n1 and at n2, with and without a session, and gives up after `timeoutMs`. */
+async function abandonWrites(cluster: TestedCluster, timeoutMs: number, injectFault: () => unknown): Promise<void> {
+  const clients = [1, 2].flatMap((node) =>
+    [false, true].map((atMostOnce) => createClient(cluster, { node, atMostOnce, timeoutMs })),
+  );
+  // A client's first write opens its session.
+  await Promise.allSettled(clients.map((client) => client.set('first', '1')));
+  await injectFault();
+
+  const writes = clients.flatMap((client, i) => [
+    client.set(`late/${i}`, '1'),
+    client.executeOperation({ kind: 'leaseGrant', id: BigInt(i + 1), ttlSeconds: 600 }),
+  ]);
+  await Promise.allSettled(writes);
+  await Promise.all(clients.map((client) => client.close()));
+}
+
+async function expectEmptyStore(cluster: TestedCluster): Promise<void> {
+  await using client = createClient(cluster, {});
+  expect((await client.scan('')).map(({ key }) => String(key))).toEqual([]);
+  expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
+}
+
+describe('a simulated cluster', () => {
+  const EVERY_MESSAGE = { links: [], kinds: [], selection: 'all' } as const;
+  const faults: Record<string, (cluster: VirtualCluster) => unknown> = {
+    ...FAULTS,
+    'a link that takes a minute': (cluster) => cluster.link(2, 1, { delayMs: 60_000 }),
+    'held messages': (cluster) => cluster.applyMessageAction('hold', { ...EVERY_MESSAGE, kinds: ['forward'] }),
+  };
+
+  describe.each([60, 300, 900])('whose clients wait for %i ms', (timeoutMs) => {
+    test.each(Object.entries(faults))('is empty soon after %s, and stays so', (_, injectFault) =>
+      runInVirtualTime(3, async (cluster) => {
+        await cluster.transferLeader(1);
+        await abandonWrites(cluster, timeoutMs, () => injectFault(cluster));
+
+        const startMs = cluster.time.nowMs();
+        await cluster.reset();
+        expect(cluster.time.nowMs() - startMs).toBeLessThan(2500);
+        cluster.applyMessageAction('release', EVERY_MESSAGE);
+        await sleepFor(cluster.time, 3000);
+        await expectEmptyStore(cluster);
+      }),
+    );
+  });
+});
+
+describe.each(['channel', 'tcp'] as const)('a real cluster over %s', (transport) => {
+  const getCluster = sharedCluster({ transport, clientPorts: true });
+
+  test.each(['a link that loses everything', 'a slow link'] as const)('stays empty after %s', async (fault) => {
+    const cluster = await getCluster();
+    await cluster.transferLeader(1);
+    const [host = '', port] = cluster.node(2).client.split(':');
+    const socket = connect({ host, port: Number(port) });
+    await once(socket, 'connect');
+
+    await abandonWrites(cluster, 150, () => {
+      FAULTS[fault](cluster);
+      // The node submits each of these lines only when the one before it has ended.
+      socket.write('{"Get":{"key":"line"}}\n{"Set":{"key":"line","value":"1"}}\n'.repeat(50));
+    });
+    await cluster.reset();
+    // By then the link has delivered, and the follower has forwarded again.
+    await sleep(1200);
+    socket.destroy();
+    await expectEmptyStore(cluster);
+  });
+});
