@@ -19,15 +19,11 @@ const ARCHIVE_FORMATS = [
 
 export const JSON_LINES_RULE = 'expected one JSON object on each line';
 
-const INDENTED_OBJECT_PATTERN = /^\s*\{[ \t\r]*\n\s*"/;
-/** Matches an object that describes one key, as a line of an export does. Settings may have a "key" too, as for TLS. */
-const KEY_RECORD_PATTERN = /^(?=.*"value(?:Base64)?"\s*:)\s*\{(?:[^{}"]|"(?:[^"\\]|\\.)*")*"key(?:Base64)?"\s*:/s;
-
 /** How other forms of text begin, and what to tell the user. */
 const OTHER_TEXT_FORMS = [
   [/^(?:\xff\xfe|\xfe\xff|\0\{|\{\0)/, 'it is UTF-16; save it as UTF-8'],
-  [/^\s*\[\s*[[\]{"]/, `it is a JSON array, ${JSON_LINES_RULE}, as \`jq -c '.[]'\` writes them`],
-  [INDENTED_OBJECT_PATTERN, `it is JSON that spans several lines, ${JSON_LINES_RULE}, as \`jq -c .\` writes them`],
+  [/^\s*\[\s*[[\]{"]/, `it is a JSON array, ${JSON_LINES_RULE}`],
+  [/^\s*\{[ \t\r]*\n\s*"/, `it is JSON that spans several lines, ${JSON_LINES_RULE}`],
   [/^[^\n\r]*\}[ \t]*\r+[ \t]*\{/, 'its lines end with CR alone; save it with LF or CR LF'],
 ] as const;
 
@@ -43,13 +39,4 @@ export function describeArchive(head: Uint8Array): string | undefined {
 export function describeNonJsonLines(head: Uint8Array): string | undefined {
   const text = toLatin1(stripByteOrderMark(head));
   return describeArchive(head) ?? OTHER_TEXT_FORMS.find(([pattern]) => pattern.test(text))?.[1];
-}
-
-/** Works like {@link describeNonJsonLines}, for a file of keys. It may also be an object whose fields are the keys. */
-export function describeNonKeyLines(head: Uint8Array): string | undefined {
-  const text = toLatin1(stripByteOrderMark(head));
-  const isSettings = INDENTED_OBJECT_PATTERN.test(text) && !KEY_RECORD_PATTERN.test(text);
-  if (!isSettings) return describeNonJsonLines(head);
-  const command = "jq -c 'to_entries[] | .value |= tostring'";
-  return `it is JSON that spans several lines, expected one line for each key, as \`${command}\` writes them`;
 }

@@ -1,13 +1,10 @@
 /** Tests that `import` and `check` give one message with the cause for a file that does not consist of JSON lines. */
 
-import { execSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from '../../support/directories.ts';
-import { requirePrograms } from '../../support/requirements.ts';
-import { LONG } from '../../support/tags.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 const IMPORT = ['import', '--dry-run'];
@@ -61,35 +58,15 @@ const SETTINGS = { version: 25, 'shop/currency': 'EUR', 'shop/limits': { key: [1
 test.each([
   ['indented settings', JSON.stringify(SETTINGS, undefined, 2)],
   ['settings on one line', JSON.stringify(SETTINGS)],
+  ['a listing of etcdctl', JSON.stringify({ header: {}, kvs: [RECORD], count: 1 }, undefined, 2)],
   ['an array', JSON.stringify([RECORD])],
   ['lines with other fields', '{"name":"a"}\n{"name":"b"}\n'],
   ['a table', 'key,value\na,1\n'],
   ['one assignment', 'color=blue'],
-])('import shows a valid line for %s', async (_name, content) => {
+])('import shows a valid line for %s, and guesses no conversion', async (_name, content) => {
   const { code, err } = await runOnFile(IMPORT, content);
   expect(code).toBe(1);
+  expect(err).not.toContain('jq');
   const [, line = ''] = /A valid line is (.*)/.exec(err) ?? [];
   expect((await runOnFile(IMPORT, line)).out).toContain('1 key would be set');
-});
-
-const SETTING_RECORDS = [
-  { key: 'version', value: '25' },
-  { key: 'shop/currency', value: 'EUR' },
-  { key: 'shop/limits', value: '{"key":[1]}' },
-];
-const NEEDS_JQ = { ...LONG, ...requirePrograms('sh', 'jq') };
-const SORTED_RECORD = { created: 1, ...RECORD };
-
-test.for([
-  ['settings', SETTINGS, SETTING_RECORDS],
-  ['settings of which one is named "key"', { key: 'tls.pem' }, [{ key: 'key', value: 'tls.pem' }]],
-  ['a key', SORTED_RECORD, [SORTED_RECORD]],
-  ['a key whose value has braces', { value: 'a {b}', key: 'k' }, [{ value: 'a {b}', key: 'k' }]],
-  ['an array of keys', [RECORD, RECORD], [RECORD, RECORD]],
-] as const)('the jq command of import converts %s', NEEDS_JQ, async ([, document, records]) => {
-  const input = `\ufeff${JSON.stringify(document, undefined, 2).replaceAll('\n', '\r\n')}`;
-  const [, command = ''] = /`(jq [^`]*)`/.exec((await runOnFile(IMPORT, input)).err) ?? [];
-  const lines = execSync(command, { input, encoding: 'utf8' });
-  expect(lines).toBe(records.map((record) => `${JSON.stringify(record)}\n`).join(''));
-  expect(await runOnFile(IMPORT, lines)).toMatchObject({ code: 0 });
 });
