@@ -42,6 +42,12 @@ describe('node --secret', () => {
     expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolvePath(name)})`);
   });
 
+  test('does not advise to overwrite a file that was given by mistake', async () => {
+    await writeFile(resolvePath('photo'), new Uint8Array(100_000), { mode: 0o600 });
+    const { err } = await runInProcess(['node', '--addr', '127.0.0.1:8001', '--secret', resolvePath('photo')]);
+    expect(err).toContain('/dev/urandom > FILE)');
+  });
+
   test('listens for peers on the advertised address, but for clients only on loopback', () => {
     expect(parseListenAddresses()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
