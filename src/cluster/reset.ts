@@ -15,7 +15,7 @@ const READY_POLL_MS = 20;
 /** The store is emptied at most this often, because a client that keeps running always has another request. */
 const CLEARINGS_MAX = 3;
 
-interface ResetContext {
+interface ResetOptions {
   readonly cluster: Pick<ClusterHandle, 'heal' | 'node' | 'nodes' | 'view'>;
   readonly members: MembershipManager;
   readonly clock: Clock;
@@ -28,7 +28,21 @@ interface ResetContext {
   readonly onFounded: () => void;
 }
 
-export async function resetCluster(context: ResetContext): Promise<void> {
+interface ResetContext extends ResetOptions {
+  /** Each node is asked several times, and opening a client costs more than a request. */
+  readonly nodeClients: Map<ClusterNode, StoreClient>;
+}
+
+export async function resetCluster(options: ResetOptions): Promise<void> {
+  const nodeClients = new Map<ClusterNode, StoreClient>();
+  try {
+    await repairAndClear({ ...options, nodeClients });
+  } finally {
+    await Promise.all([...nodeClients.values()].map((client) => client.close()));
+  }
+}
+
+async function repairAndClear(context: ResetContext): Promise<void> {
   const { cluster, members, client } = context;
   members.keepVoters(cluster.view());
   const statuses = await endFaults(context);
@@ -117,10 +131,15 @@ function refuseReset(problem: string): never {
   throw new OxideError('unavailable', `Cannot reset the cluster: ${problem}. Stop it, and start a new one`);
 }
 
+function getClient({ createClient, nodeClients }: ResetContext, node: ClusterNode): StoreClient {
+  const client = nodeClients.get(node) ?? createClient({ node: node.id, timeoutMs: TIMEOUT_MS });
+  nodeClients.set(node, client);
+  return client;
+}
+
 /** Asks the node itself, because its status in the view may predate the last change of members, or a failed sync. */
-async function fetchStatus({ createClient }: ResetContext, node: number): Promise<NodeStatus> {
-  const client = createClient({ node, timeoutMs: TIMEOUT_MS });
-  const response = await client.fetchStatus().finally(() => void client.close());
+async function fetchStatus(context: ResetContext, id: number): Promise<NodeStatus> {
+  const response = await getClient(context, context.cluster.node(id)).fetchStatus();
   assert(response.kind === 'status', 'Expected the status of a node in this process');
   return response.status;
 }
@@ -142,19 +161,17 @@ async function reconcileUntilReady(context: ResetContext): Promise<void> {
 }
 
 /** Says why one of the nodes is not ready, or resolves with undefined if all are. */
-async function findUnreadyReason({ cluster, createClient }: ResetContext): Promise<string | undefined> {
+async function findUnreadyReason(context: ResetContext): Promise<string | undefined> {
+  const { cluster } = context;
   const downNode = cluster.nodes.find(({ state }) => state !== 'running');
   if (downNode !== undefined) return `n${downNode.id} is ${downNode.state}`;
 
-  const checks = cluster.nodes.map(async ({ id }) => {
-    const client = createClient({ node: id });
+  const checks = cluster.nodes.map(async (node) => {
     try {
-      await client.ready();
+      await getClient(context, node).ready();
       return undefined;
     } catch (error) {
-      return `n${id} is not ready: ${getErrorMessage(error)}`;
-    } finally {
-      await client.close();
+      return `n${node.id} is not ready: ${getErrorMessage(error)}`;
     }
   });
   return (await Promise.all(checks)).find((reason) => reason !== undefined);
