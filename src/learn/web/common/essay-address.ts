@@ -2,14 +2,13 @@
 
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { findPart } from '../../lessons/parts.ts';
-
-let sectionToReturnTo = ESSAY_FRAGMENT;
+import { readTabText, storeTabText } from './history-entry.ts';
 
 /** Sets the section to which the link "Essay" leads. Anything but the name of a section is ignored. */
 export function rememberEssayPlace(name: string | undefined): void {
-  if (name !== undefined && findPart(name) !== undefined) sectionToReturnTo = name;
+  if (findPart(name) !== undefined) storeTabText('essayPlace', name);
 }
 
 export function getEssayPlace(): string {
-  return sectionToReturnTo;
+  return readTabText('essayPlace') ?? ESSAY_FRAGMENT;
 }

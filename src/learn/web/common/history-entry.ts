@@ -7,6 +7,10 @@
 import { getValueAtPath, isObject, parseJson } from '../../../lib/validate.ts';
 
 type EntryRecord = Readonly<Record<string, unknown>>;
+type TabField = 'essayPlace' | 'essayEntryKey' | 'slide' | 'linkToken';
+
+/** The key of the record that belongs to the whole tab, whichever entry it shows. */
+const TAB_KEY = 'oxide-kv.tab';
 
 /** The entry that the page shows. The browser moves on to another one a moment before it tells the page. */
 let shown = { key: '', hash: '' };
@@ -63,23 +67,33 @@ export function replaceAddress(fragment: string): void {
   history.replaceState({ visitKey: shown.key, hash: shown.hash }, '', shown.hash);
 }
 
-/** Returns the record of the entry that is shown. Its fields are untrusted. */
-export function readEntryRecord(): EntryRecord {
+/** Returns a record, by default that of the entry that is shown. Its fields are untrusted. */
+export function readEntryRecord(key: string = shown.key): EntryRecord {
   try {
-    const record = unstoredRecords.get(shown.key) ?? parseJson(sessionStorage.getItem(shown.key) ?? undefined);
+    const record = unstoredRecords.get(key) ?? parseJson(sessionStorage.getItem(key) ?? undefined);
     return isObject(record) ? record : {};
   } catch {
     return {};
   }
 }
 
-/** Replaces some fields in the record of the entry that is shown. */
-export function updateEntryRecord(fields: EntryRecord): void {
-  const record = { ...readEntryRecord(), ...fields };
+/** Replaces some fields in a record, by default in that of the entry that is shown. */
+export function updateEntryRecord(fields: EntryRecord, key: string = shown.key): void {
+  const record = { ...readEntryRecord(key), ...fields };
   try {
-    sessionStorage.setItem(shown.key, JSON.stringify(record));
-    unstoredRecords.delete(shown.key);
+    sessionStorage.setItem(key, JSON.stringify(record));
+    unstoredRecords.delete(key);
   } catch {
-    unstoredRecords.set(shown.key, record);
+    unstoredRecords.set(key, record);
   }
+}
+
+/** Returns a text from the record of the tab, which outlasts both links and reloads. */
+export function readTabText(name: TabField): string | undefined {
+  const value = readEntryRecord(TAB_KEY)[name];
+  return typeof value === 'string' ? value : undefined;
+}
+
+export function storeTabText(name: TabField, value: string | undefined): void {
+  updateEntryRecord({ [name]: value }, TAB_KEY);
 }

@@ -1,6 +1,8 @@
 /** The addresses that open the lecture, and the way back to it from a cluster that the teacher has taken over. */
 
-import { LECTURE_FRAGMENT } from '../../lessons/slides.ts';
+import type { Part } from '../../lessons/parts.ts';
+import { findLecturePart, LECTURE_FRAGMENT } from '../../lessons/slides.ts';
+import { readTabText, storeTabText } from '../common/history-entry.ts';
 import { getOrSetStoredValue } from '../common/progress.ts';
 
 let placeToReturnTo: string | undefined;
@@ -24,8 +26,15 @@ export function parseLectureFragment(fragment: string): { initialFragment: strin
  */
 export function rememberLecturePlace(fragment: string | undefined): void {
   placeToReturnTo = fragment;
+  if (fragment !== undefined) storeTabText('slide', fragment);
 }
 
 export function getLecturePlace(): string | undefined {
   return placeToReturnTo;
+}
+
+/** Returns the fragment of the slide that this tab has shown last, if that is in this part, or else of its first one. */
+export function findSlideToResume(part: Part): string {
+  const slide = readTabText('slide');
+  return slide !== undefined && findLecturePart(slide) === part ? slide : `${LECTURE_FRAGMENT}/${part.name}`;
 }

@@ -1,6 +1,6 @@
 /**
  * Keeps the position of each figure, and the reader's moves in it, with the entry of the history, so that Back, Forward
- * and a reload return to them.
+ * and a reload return to them. A link into the essay takes them along from the entry in which it was last shown.
  */
 
 import { useEffectEvent, useLayoutEffect } from 'react';
@@ -13,7 +13,7 @@ import {
   isObject,
   tryValidate,
 } from '../../../lib/validate.ts';
-import { getEntryKey, readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
+import { getEntryKey, readEntryRecord, readTabText, storeTabText, updateEntryRecord } from '../common/history-entry.ts';
 import { PLAYTHROUGH_VALIDATOR } from '../play/scene.ts';
 import type { Playback } from './playback.tsx';
 import type { Step } from './recording.ts';
@@ -29,6 +29,14 @@ type FigurePosition = ReturnType<typeof POSITION_VALIDATOR>;
 /** The reader's crashes and restarts. Without a playthrough, the figure shows its recording. */
 const MOVES_VALIDATOR = expectFields({ playthrough: allowMissing(PLAYTHROUGH_VALIDATOR), isSettled: expectBoolean });
 export type FigureMoves = ReturnType<typeof MOVES_VALIDATOR>;
+
+/** Call this before the essay is drawn in an entry. A page that is newly loaded inherits nothing. */
+export function inheritFigures(): void {
+  const lastKey = readTabText('essayEntryKey');
+  const isNewEntry = readEntryRecord()['figures'] === undefined && document.readyState !== 'loading';
+  if (isNewEntry && lastKey !== undefined) updateEntryRecord({ figures: readEntryRecord(lastKey)['figures'] });
+  storeTabText('essayEntryKey', getEntryKey());
+}
 
 export function readFigurePosition(key: string): FigurePosition | undefined {
   return tryValidate(POSITION_VALIDATOR, getValueAtPath(readEntryRecord(), 'figures', key));
