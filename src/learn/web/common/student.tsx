@@ -7,7 +7,7 @@ import { type ReactNode, useEffect, useReducer } from 'react';
 import { acceptsVote, type ClassState, encodeReport, INITIAL_BALLOT } from '../../lessons/classroom.ts';
 import { LESSONS_BY_NAME } from '../../lessons/lesson-names.ts';
 import { getServedClassId, hasServer, usePolling } from './classroom-client.tsx';
-import { NO_CLASS, readProgress, recordProgress, recordVote } from './progress.ts';
+import { forgetSections, getOrSetStoredValue, NO_CLASS, readProgress, recordProgress, recordVote } from './progress.ts';
 
 /** After this many failed requests in a row, the page says that it has no connection. */
 const DISCONNECTED_FAILURE_COUNT = 2;
@@ -32,8 +32,8 @@ export interface QuestionState {
 }
 
 export interface ClassroomView {
-  /** The run of the server. A view must keep nothing that was done in an earlier one. */
-  readonly classId: string;
+  /** Changes with the run of the server, and when the reader begins again. A view must keep nothing from before. */
+  readonly readingId: string;
   /** The latest response of the server. It is undefined until this view has got one, and without a connection. */
   readonly classState: ClassState | undefined;
   /** Whether the page cannot reach a class that it is waiting for. */
@@ -44,6 +44,7 @@ export interface ClassroomView {
   /** Casts a vote while the answer is withheld, and else records a prediction. */
   readonly choose: (name: string, key: string) => void;
   readonly recordSolved: (name: string) => void;
+  readonly beginAgain: () => void;
   readonly goOnAlone: () => void;
 }
 
@@ -64,7 +65,7 @@ export function useClassroom(currentLesson: string): ClassroomView {
 
   const getQuestionState = readQuestionStates();
   return {
-    classId: getClassId(),
+    readingId: `${getClassId()} ${getOrSetStoredValue('reading') ?? ''}`,
     classState: isConnected ? body : undefined,
     isDisconnected: !isConnected && !isAlone && (classState === undefined || isAnyWithheld()),
     solvedLessons: readProgress(isInClass() ? getClassId() : NO_CLASS).solvedLessons,
@@ -77,6 +78,11 @@ export function useClassroom(currentLesson: string): ClassroomView {
     },
     recordSolved: (name) => {
       for (const id of [NO_CLASS, getClassId()]) recordProgress(id, name, true, undefined);
+      redraw();
+    },
+    beginAgain: () => {
+      for (const id of [NO_CLASS, getClassId()]) forgetSections(id);
+      getOrSetStoredValue('reading', String(Math.random()));
       redraw();
     },
     goOnAlone: () => {
