@@ -6,6 +6,8 @@ import { PARTS } from './parts.ts';
 
 /** The URL fragment of free play, in which no lesson is open. */
 export const FREE_PLAY_NAME = 'free';
+/** A student reports this place from a view that is neither a built-in lesson nor free play, such as the sheet. */
+export const ELSEWHERE_NAME = 'elsewhere';
 /** All levels loaded from links get this name, so that none can pose as a built-in level. */
 export const LINKED_LEVEL_NAME = 'level';
 

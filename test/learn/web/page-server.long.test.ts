@@ -262,11 +262,11 @@ test.each(['removed-level', '__proto__', 'constructor', '%ff%00<b>'])(
     const known = `solved=${LEVEL_NAME}&answer=${SECTION_NAME}:${at(keys, 0)}`;
     const query = `place=${name}&solved=${name}&answer=${name}:1&vote=${name}:1:0&${known}&answer=${SECTION_NAME}:${name}&answer=${SECTION_NAME}`;
     expect(encodeReport(parseReport(new URLSearchParams(query)))).toBe(
-      new URLSearchParams(`class=&place=free&${known}`).toString(),
+      new URLSearchParams(`class=&place=elsewhere&${known}`).toString(),
     );
     await report(`student=${ANN}&${query}`);
     expect(await readSummary()).toEqual(
-      expect.objectContaining({ openCountByLesson: { free: 1 }, solvedCountByLesson: { [LEVEL_NAME]: 1 } }),
+      expect.objectContaining({ openCountByLesson: { elsewhere: 1 }, solvedCountByLesson: { [LEVEL_NAME]: 1 } }),
     );
   },
 );

@@ -9,15 +9,22 @@ let placeToReturnTo: string | undefined;
 
 /**
  * Returns the place in the lecture and the teacher's token, or undefined if the fragment is not one of the lecture. The
- * token of the teacher's link is stored, because the address does not keep it.
+ * address does not keep the token of a link, so this tab does, until the server has accepted or rejected it.
  */
 export function parseLectureFragment(fragment: string): { initialFragment: string; token: string } | undefined {
   const linkToken = /^teacher=(\w+)$/.exec(fragment)?.[1];
   if (linkToken === undefined && fragment.split('/')[0] !== LECTURE_FRAGMENT) return undefined;
+  if (linkToken !== undefined) storeTabText('linkToken', linkToken);
   return {
     initialFragment: linkToken === undefined ? fragment : LECTURE_FRAGMENT,
-    token: getOrSetStoredValue('teacher', linkToken) ?? '',
+    token: readTabText('linkToken') ?? getOrSetStoredValue('teacher') ?? '',
   };
+}
+
+/** All tabs share the stored token, so only one that the server has accepted may replace it. */
+export function settleToken(token: string, isAccepted: boolean): void {
+  if (isAccepted) getOrSetStoredValue('teacher', token);
+  storeTabText('linkToken', undefined);
 }
 
 /**

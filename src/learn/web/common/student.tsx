@@ -5,7 +5,7 @@
 
 import { type ReactNode, useEffect, useReducer } from 'react';
 import { acceptsVote, type ClassState, encodeReport, INITIAL_BALLOT } from '../../lessons/classroom.ts';
-import { LESSONS_BY_NAME } from '../../lessons/lesson-names.ts';
+import { ELSEWHERE_NAME, LESSONS_BY_NAME } from '../../lessons/lesson-names.ts';
 import { getServedClassId, hasServer, usePolling } from './classroom-client.tsx';
 import { forgetSections, getOrSetStoredValue, NO_CLASS, readProgress, recordProgress, recordVote } from './progress.ts';
 
@@ -48,13 +48,21 @@ export interface ClassroomView {
   readonly goOnAlone: () => void;
 }
 
-/** Keeps reporting the student's progress to the server. Nothing is sent while `currentLesson` is empty. */
-export function useClassroom(currentLesson: string): ClassroomView {
+/**
+ * Keeps reporting the student's progress to the server. Nothing is sent while `lesson` is empty.
+ *
+ * @param awaitedName a section for whose answer the student waits instead, as long as that is withheld
+ */
+export function useClassroom(lesson: string, awaitedName?: string): ClassroomView {
   const [, redraw] = useReducer((count: number) => count + 1, 0);
   useEffect(() => {
     addEventListener('storage', redraw);
     return () => removeEventListener('storage', redraw);
   }, []);
+
+  const getQuestionState = readQuestionStates();
+  const isWaiting = awaitedName !== undefined && getQuestionState(awaitedName).isWithheld;
+  const currentLesson = isWaiting ? ELSEWHERE_NAME : lesson;
 
   // Each report reads the storage again, so that it cannot take back a vote that another tab has changed.
   const isReporting = hasServer() && currentLesson !== '';
@@ -63,7 +71,6 @@ export function useClassroom(currentLesson: string): ClassroomView {
   const { body, failureCount } = usePolling<ClassState>(buildUrl, (state) => update(state, false));
   const isConnected = failureCount < DISCONNECTED_FAILURE_COUNT && !isAlone;
 
-  const getQuestionState = readQuestionStates();
   return {
     readingId: `${getClassId()} ${getOrSetStoredValue('reading') ?? ''}`,
     classState: isConnected ? body : undefined,

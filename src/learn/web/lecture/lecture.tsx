@@ -29,10 +29,11 @@ type Panel = 'join' | 'progress';
 /** Opens at the slide that `initialFragment` names. `token` is the teacher's secret, or empty. */
 export function Lecture(props: { initialFragment: string; token: string }): ReactNode {
   const [place, setPlace] = useState({ fragment: props.initialFragment, isReachedForwards: false });
-  const [panel, setPanel] = useState<Panel>();
+  const [chosenPanel, setPanel] = useState<Panel>();
   const [isBlank, setBlank] = useState(false);
   const { part, slides, lectureClass } = useSlides(place.fragment, props.token);
-  const { summary, obstacle, alert } = lectureClass;
+  const { summary, obstacle, alert, isDenied } = lectureClass;
+  const panel = summary === undefined ? undefined : chosenPanel;
 
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
@@ -77,7 +78,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         <title>{`Raft lecture · ${slide.chapter.title}`}</title>
         <header>
           <ChapterChooser slides={slides} slide={slide} onChoose={openChapter} />
-          {alert !== undefined && <p role="alert">{wrapText(alert)}</p>}
+          {alert !== undefined && !isDenied && <p role="alert">{wrapText(alert)}</p>}
           <TakeOverLink fragment={figure.fragment} />
           {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
           <a className="button quiet" href={`#${slide.chapter.section?.name ?? at(part.lessons, 0).name}`}>
@@ -118,7 +119,7 @@ function useSlides(
   const slidesWithoutClassroom = useMemo(() => listSlides(false, part), [part]);
   const placedSlide = at(slidesWithClassroom, findSlideIndex(slidesWithClassroom, fragment));
   const lectureClass = useLectureClass(token, part, placedSlide);
-  const slides = lectureClass.summary === undefined ? slidesWithoutClassroom : slidesWithClassroom;
+  const slides = lectureClass.hasTaught ? slidesWithClassroom : slidesWithoutClassroom;
   return { part, slides, lectureClass };
 }
 
@@ -177,6 +178,8 @@ function useLectureKeys(
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const handler = handlers.get(event.key.length === 1 ? event.key.toLowerCase() : event.key);
     if (!isActive || handler === undefined || event.ctrlKey || event.altKey || event.metaKey) return;
+    // The browser closes a dialog at Escape, unless the key has been taken.
+    if (event.key === 'Escape' && document.querySelector('dialog') !== null) return;
     event.preventDefault();
     // A key that is held a little too long must not run on to the answer.
     if (!event.repeat) handler();
@@ -215,16 +218,18 @@ function ChapterChooser(props: {
 }
 
 /**
- * Says that the phones do not follow this window, if another one leads or has led. The lead never passes by itself when
- * that window falls silent, because a window in which the teacher looks ahead would then reveal answers.
+ * Says that the phones do not follow this window, if its link is rejected, or another one leads or has led. The lead
+ * never passes by itself when that window falls silent, because a window in which the teacher looks ahead would then
+ * reveal answers.
  */
 function LeadBanner({ lectureClass }: { lectureClass: LectureClass }): ReactNode {
-  const { alert, isLedElsewhere, takeLead } = lectureClass;
-  if (!isLedElsewhere || alert !== undefined) return undefined;
+  const { alert, isDenied, isLedElsewhere, takeLead } = lectureClass;
+  const canTakeLead = isLedElsewhere && alert === undefined;
+  if (!canTakeLead && !isDenied) return undefined;
   return (
     <div className="lecture-banner" role="alert">
       <p>The phones do not follow this window.</p>
-      <button onClick={takeLead}>Lead the class</button>
+      {canTakeLead ? <button onClick={takeLead}>Lead the class</button> : <p>{`${alert}.`}</p>}
     </div>
   );
 }
