@@ -70,6 +70,7 @@ async function turnTo(teacher: Page, kind: Slide['kind'], key = 'PageDown'): Pro
 async function stopWithholding(teacher: Page): Promise<void> {
   await teacher.getByRole('button', { name: 'Progress' }).click();
   await teacher.getByRole('button', { name: 'Stop withholding answers' }).click();
+  await teacher.getByRole('button', { name: 'Reveal all answers' }).click();
 }
 
 describe('the classroom', NEEDS_CHROMIUM, () => {
@@ -642,6 +643,95 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.waitForURL(`**/${SECTION.name}/question-1`);
     await waitForPoll(teacher);
     expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining([SECTION.name]));
+  });
+
+  test('a rejected link changes nothing, and a tab of the earlier class shows the banner and no tally', async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const oldLink = `${server.urls[0]}#teacher=${server.teacherToken}`;
+    const oldTab = await askQuestion(await context.newPage());
+    await turnTo(oldTab, 'tally');
+    await restartServer();
+    const projector = await askQuestion(await context.newPage());
+    const findBanner = (tab: Page): Locator => tab.getByRole('alert').filter({ hasText: /do not follow.*latest link/ });
+    await findBanner(oldTab).waitFor();
+    expect(await oldTab.getByRole('figure').getAttribute('data-kind')).toBe('tally');
+    expect(await oldTab.getByText('have answered').count()).toBe(0);
+
+    await oldTab.goto(oldLink);
+    await findBanner(oldTab).waitFor();
+    await projector.getByRole('link', { name: 'Take over' }).click();
+    await projector.getByRole('link', { name: 'Back to the lecture' }).click();
+    await projector.getByText('0 of 0 have answered').waitFor();
+
+    await projector.goto(oldLink);
+    await findBanner(projector).waitFor();
+    await projector.goBack();
+    await turnTo(projector, 'answer');
+    await expect.poll(readSummary).toHaveProperty('withheldLessons', expect.not.arrayContaining([SECTION.name]));
+  });
+
+  test('the teacher’s link outlasts a reload that comes before the server’s response', async () => {
+    const teacher = await openPage('');
+    await teacher.route(/class\?/, (route) => route.abort());
+    await teacher.goto(`${server.urls[0]}#teacher=${server.teacherToken}`);
+    await teacher.waitForURL(/#lecture$/);
+    await teacher.reload();
+    await teacher.unrouteAll();
+    await teacher.getByText('0 joined').waitFor();
+  });
+
+  test('"Stop withholding answers" asks first, and then says that the answers are out', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.keyboard.press('End');
+    for (const [clickCount, key] of [
+      [1, 'Enter'],
+      [2, 'Escape'],
+    ] as const) {
+      await teacher.getByRole('button', { name: 'Stop withholding answers' }).click({ clickCount });
+      await teacher.getByRole('dialog').waitFor();
+      await teacher.keyboard.press(key);
+      await teacher.getByRole('dialog').waitFor({ state: 'detached' });
+    }
+    await waitForPoll(teacher);
+    expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining([SECTION.name]));
+
+    await stopWithholding(teacher);
+    await teacher.getByText('All answers are out').waitFor();
+    for (const size of PROJECTOR_SIZES) {
+      await teacher.setViewportSize(size);
+      expect(await teacher.evaluate(listSlideFaults)).toEqual([]);
+    }
+  });
+
+  test('a student on the sheet or on a waiting page does not count as in free play', async () => {
+    await announce(server);
+    const student = await openPage('free');
+    const expectPlace = (place: string): Promise<void> =>
+      expect.poll(readSummary).toHaveProperty('openCountByLesson', { [place]: 1 });
+    for (const fragment of ['sheet', 'lecture', 'no-op-rule-on']) {
+      await student.goto(`${server.urls[0]}#free`);
+      await expectPlace('free');
+      await student.goto(`${server.urls[0]}#${fragment}`);
+      await expectPlace('elsewhere');
+    }
+
+    await announce(server, 'stop');
+    await expectPlace('free');
+  });
+
+  test('a student who begins the essay again keeps the vote', async () => {
+    const teacher = await askQuestion();
+    const student = await openPage(SECTION.name);
+    await clickChoice(student, 0);
+    await teacher.getByText('1 of 1 have answered').waitFor();
+    for (const name of ['Contents', 'Begin again', 'Yes, begin again']) {
+      const scope = name === 'Contents' ? findSection(student) : student.getByRole('dialog');
+      await scope.getByRole('button', { name, exact: true }).click();
+    }
+    await waitForPoll(student);
+    expect(await readChosen(student)).toEqual([CHOICES[0]]);
+    expect(await readSummary()).toHaveProperty(['voteCountByLesson', SECTION.name], 1);
   });
 
   test('the teacher sees how many students are playing a level, and how many have solved it', async () => {

@@ -88,6 +88,94 @@ describe('a figure', NEEDS_CHROMIUM, () => {
     await section.getByRole('button', { name: 'Pause' }).waitFor();
   });
 
+  test('takes ← and → wherever the focus is in it, and leaves the other keys alone', async () => {
+    const page = await openPage('figure-7');
+    const figure = page.locator('#figure-7 figure');
+    const slider = await play(page, 'figure-7');
+    const answer = await slider.inputValue();
+    const takeFocus = [() => figure.locator('.picture').click(), () => figure.getByRole('link').last().focus()];
+    for (const focus of takeFocus) {
+      await focus();
+      await page.keyboard.press('ArrowRight');
+      expect(Number(await slider.inputValue())).toBeGreaterThan(Number(answer));
+      for (const key of ['ArrowLeft', 'Shift+ArrowRight', 'Control+ArrowRight']) await page.keyboard.press(key);
+      expect(await slider.inputValue()).toBe(answer);
+    }
+
+    const before = await page.evaluate(() => scrollY);
+    await page.keyboard.press('ArrowDown');
+    await expect.poll(() => page.evaluate(() => scrollY)).toBeGreaterThan(before);
+    await page.locator('#figure-7 h1').click();
+    await page.keyboard.press('ArrowRight');
+    expect(await slider.inputValue()).toBe(answer);
+  });
+
+  test.each([
+    ['before the leader’s', 0, 'n1 leads'],
+    ['before the election', 1, 'Restart n1'],
+  ])('explains no election if the reader’s crash comes %s, and offers its run again', async (_, stepCount, state) => {
+    const page = await openPage('five-servers');
+    const section = page.locator('#five-servers');
+    const explanation = section.getByText('The other four chose');
+    await page.emulateMedia({ reducedMotion: 'no-preference' });
+    await page.clock.install();
+    await page.reload();
+    const slider = await play(page, 'five-servers');
+    await slider.press('Home');
+    // The second press ends the motion of a step.
+    for (let i = 0; i < 2 * stepCount; i++) await slider.press('ArrowRight');
+    await section.getByRole('button', { name: 'Crash n5' }).click();
+    await section.getByRole('button', { name: 'Restart n5' }).waitFor();
+    // A figure without a run has nowhere to go, and must keep the crash.
+    await page.keyboard.press('ArrowRight');
+
+    for (const act of [() => page.clock.fastForward(60_000), () => page.reload()]) {
+      await act();
+      await section.getByText(state).waitFor();
+      await section.getByRole('button', { name: 'Restart n5' }).waitFor();
+      await section.getByText('The explanation appears here').waitFor();
+      expect(await explanation.isVisible()).toBe(false);
+    }
+
+    await (await play(page, 'five-servers')).press('End');
+    await explanation.waitFor();
+    await section.getByRole('button', { name: 'Crash n5' }).waitFor();
+  });
+
+  test('begins again in every tab and entry of the history, but only if the reader confirms', async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const [page, otherTab] = [await context.newPage(), await context.newPage()];
+    await goToSection(page, 'request-vote');
+    await page.evaluate(() => localStorage.setItem('oxide-kv.progress', 'class=&solved=crash-the-leader'));
+    await (await play(page, 'request-vote')).press('Home');
+    await goToSection(otherTab, 'no-op');
+    await play(otherTab, 'no-op');
+    await goToSection(page, 'committing');
+    const choose = async (name: string): Promise<void> => {
+      await page.locator('#committing').getByRole('button', { name: 'Contents' }).click();
+      await page.getByRole('dialog').getByRole('button', { name }).dblclick();
+    };
+    const traces = '[data-solved=true], .prediction [aria-pressed=true], [type=range]:enabled';
+
+    await choose('Begin again');
+    await page.getByRole('button', { name: 'Cancel' }).click();
+    await page.locator('#committing button:focus').waitFor();
+    expect(await page.locator('#request-vote [aria-pressed=true]').count()).toBe(1);
+
+    await choose('Begin again');
+    await page.getByRole('button', { name: 'Yes, begin again' }).click();
+    for (const tab of [page, otherTab]) await expect.poll(() => tab.locator(traces).count()).toBe(0);
+    await page.goBack();
+    await page.reload();
+    await page.locator('#request-vote figure[aria-busy=false]').waitFor();
+    expect(await page.locator(traces).count()).toBe(0);
+
+    await play(page, 'request-vote');
+    await page.locator('#request-vote [data-solved=true]').waitFor();
+    await page.getByRole('button', { name: 'Levels' }).click();
+    expect(await page.getByRole('img', { name: 'solved' }).count()).toBe(1);
+  });
+
   test.each([320, 390, 1280])('moves no control from its first step to its last, at a width of %i', async (width) => {
     const page = await openPage('figure-7', width);
     const controls = page.locator('#figure-7 .transport :is(button, input, a)');

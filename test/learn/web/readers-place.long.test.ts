@@ -162,6 +162,54 @@ for (const [browserName, options, drive] of BROWSERS) {
       await expect.poll(() => driver.run(findCenteredSection)).toBe('figure-7');
     });
 
+    test('"Essay" returns to the step of a figure, and "Lecture" to the slide, also after a reload', async () => {
+      const driver = await drive();
+      const { click, expectText } = createClicker(driver);
+      const follow = async (link: string, nextView: string): Promise<void> => {
+        await click(link);
+        await expect.poll(() => driver.run((query) => document.querySelector(query) !== null, nextView)).toBe(true);
+      };
+      const expectStep = async (): Promise<void> => {
+        await expect.poll(() => driver.run(findCenteredSection)).toBe('no-op');
+        await expectText('#no-op .rule-mark', 'Rule on');
+      };
+      await driver.open(`http://127.0.0.1:${port}/raft.html#no-op`);
+      await click('#no-op .prediction button');
+      await expectText('#no-op .transport:has(input:enabled)', 'Take over');
+      await expect
+        .poll(() =>
+          driver.run(() => {
+            document.querySelector<HTMLElement>('#no-op [aria-label="Next caption"]')?.click();
+            return document.querySelector('#no-op .rule-mark')?.textContent;
+          }),
+        )
+        .toContain('Rule on');
+
+      for (const isReloaded of [false, true]) {
+        for (const [link, view] of [
+          ['#no-op .transport a[href]', '.app'],
+          ['a[href="#sheet"]', '.sheet'],
+        ] as const) {
+          await follow(link, view);
+          if (isReloaded) await driver.go('Refresh');
+          await follow(`${view} nav a`, '.essay');
+          await expectStep();
+        }
+      }
+
+      const slide = '#lecture/no-op/step-2';
+      await driver.run((hash) => location.assign(hash), slide);
+      await follow('.lecture header a[href="#no-op"]', '.essay');
+      await expectStep();
+      await driver.go('Refresh');
+      await follow('.essay header a[href^="#lecture"]', '.lecture');
+      expect(await driver.run(() => location.hash)).toBe(slide);
+
+      // The other part has a lecture of its own.
+      await driver.run(() => location.assign('#one-server'));
+      await follow('.essay header a[href="#lecture/start"]', '.lecture');
+    });
+
     test("the reader's crashes outlast a reload, and each entry of the history has its own", async () => {
       const driver = await drive();
       const { click, expectText } = createClicker(driver);
