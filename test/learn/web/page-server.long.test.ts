@@ -93,7 +93,7 @@ test('counts only the latest answer of each student, and remembers the solved le
   await report(`student=${BEN}&vote=${SECTION_NAME}:${FIRST_CHOICE}:0&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`);
   expect(await readSummary(`&reveal=${SECTION_NAME}`)).toEqual({
     studentCount: 2,
-    openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
+    openCountByLesson: { [LEVEL_NAME]: 1, elsewhere: 1 },
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
     voteCountByLesson: { [SECTION_NAME]: 2 },
     votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 1, [SECOND_CHOICE]: 1 } },

@@ -1,0 +1,161 @@
+/** A slip costs neither the teacher a class nor a student a vote, and the projector says only what is true. */
+
+import type { Browser, Locator, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { listSlideFaults } from './lecture-faults.ts';
+import { announce } from './teacher.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
+
+const SECTION = 'election-timeout';
+
+let browser: Browser;
+let server: PageServer;
+
+function formatTeacherLink(): string {
+  return `${server.urls[0]}#teacher=${server.teacherToken}`;
+}
+
+async function openPage(url: string): Promise<Page> {
+  const page = await openWatchedPage(browser, { reducedMotion: 'reduce' });
+  await page.goto(url);
+  return page;
+}
+
+async function showSlide(tab: Page, slide: string): Promise<void> {
+  await tab.goto(formatTeacherLink());
+  await tab.getByText('0 joined').waitFor();
+  await tab.goto(`${server.urls[0]}#lecture/${SECTION}/${slide}`);
+  await tab.getByText('0 of 0 have answered').waitFor();
+}
+
+/** The port stays the same, so that the browser keeps its storage. */
+async function restartServer(): Promise<void> {
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: Number(new URL(server.urls[0]).port) });
+}
+
+async function readSummary(): Promise<unknown> {
+  return await (await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' })).json();
+}
+
+function findRejectionBanner(tab: Page): Locator {
+  return tab.getByRole('alert').filter({ hasText: /do not follow.*latest link/ });
+}
+
+function expectOnlyPlace(place: string): Promise<void> {
+  return expect.poll(readSummary).toHaveProperty('openCountByLesson', { [place]: 1 });
+}
+
+describe('in a class', NEEDS_CHROMIUM, () => {
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  beforeEach(async () => {
+    server = await PageServer.start({ host: '127.0.0.1', port: 0 });
+  });
+  afterEach(async () => {
+    for (const context of browser.contexts()) await context.close();
+    await server.close();
+    expect(takeTranslationFaults()).toEqual([]);
+  });
+  afterAll(() => browser.close());
+
+  test('a rejected link changes nothing, in another tab or in that of the projector', async () => {
+    const oldLink = formatTeacherLink();
+    await restartServer();
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const [projector, otherTab] = [await context.newPage(), await context.newPage()];
+    await showSlide(projector, 'question-1');
+
+    await otherTab.goto(oldLink);
+    await otherTab.getByText('latest link').waitFor();
+    await projector.getByRole('link', { name: 'Take over' }).click();
+    await projector.getByRole('link', { name: 'Back to the lecture' }).click();
+    await projector.getByText('0 of 0 have answered').waitFor();
+
+    await projector.goto(oldLink);
+    await findRejectionBanner(projector).waitFor();
+    await projector.goBack();
+    await projector.getByRole('combobox').selectOption('committing');
+    const student = await openPage(server.urls[0]);
+    await student.waitForURL(/#committing$/);
+  });
+
+  test('a tab of the earlier class shows the banner and no tally, and does not join the new one', async () => {
+    const tab = await openPage('about:blank');
+    await showSlide(tab, 'tally-1');
+    await restartServer();
+    await findRejectionBanner(tab).waitFor();
+    expect(await tab.evaluate(listSlideFaults)).toEqual([]);
+    expect(await readSummary()).toHaveProperty('studentCount', 0);
+
+    await server.close();
+    for (let i = 0; i < 2; i++) await tab.waitForEvent('requestfailed');
+    expect(await tab.getByRole('figure').getAttribute('data-kind')).toBe('tally');
+    expect(await tab.getByText('have answered').count()).toBe(0);
+  });
+
+  test('the teacher’s link outlasts a reload that comes before the server’s response', async () => {
+    const teacher = await openPage(server.urls[0]);
+    await teacher.route(/class\?/, (route) => route.abort());
+    await teacher.goto(formatTeacherLink());
+    await teacher.waitForURL(/#lecture$/);
+    await teacher.reload();
+    await teacher.unrouteAll();
+    await teacher.getByText('0 joined').waitFor();
+  });
+
+  test('"Stop withholding answers" asks first, and then says that the answers are out', async () => {
+    const teacher = await openPage(formatTeacherLink());
+    const button = teacher.getByRole('button', { name: 'Stop withholding answers' });
+    const dialog = teacher.getByRole('dialog');
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.keyboard.press('End');
+    for (const [i, key] of ['Enter', 'Escape'].entries()) {
+      await button.click({ clickCount: i + 1 });
+      await dialog.waitFor();
+      await teacher.keyboard.press(key);
+      await dialog.waitFor({ state: 'detached' });
+    }
+    expect((await teacher.waitForRequest(/class\?/)).url()).not.toContain('&stop');
+
+    await button.click();
+    await dialog.getByRole('button', { name: 'Reveal all answers' }).click();
+    await teacher.getByText('All answers are out').waitFor();
+    expect(await readSummary()).toHaveProperty('withheldLessons', []);
+    await teacher.setViewportSize({ width: 1024, height: 768 });
+    expect(await teacher.evaluate(listSlideFaults)).toEqual([]);
+  });
+
+  test('a student on the sheet or on a waiting page does not count as in free play', async () => {
+    await announce(server);
+    const student = await openPage('about:blank');
+    for (const fragment of ['sheet', 'lecture', 'no-op-rule-on']) {
+      await student.goto(`${server.urls[0]}#free`);
+      await expectOnlyPlace('free');
+      await student.goto(`${server.urls[0]}#${fragment}`);
+      await expectOnlyPlace('elsewhere');
+    }
+
+    await announce(server, 'stop');
+    await expectOnlyPlace('free');
+  });
+
+  test('a student who begins the essay again keeps the vote', async () => {
+    await announce(server, `section=${SECTION}`);
+    const student = await openPage(`${server.urls[0]}#${SECTION}`);
+    const section = student.locator(`#${SECTION}`);
+    const vote = section.getByRole('button', { name: 'n3', pressed: true });
+    await section.getByRole('button', { name: 'n3' }).click();
+    await vote.waitFor();
+
+    await section.getByRole('button', { name: 'Contents' }).click();
+    await student.getByRole('button', { name: 'Begin again' }).click();
+    await student.getByRole('button', { name: 'Yes, begin again' }).click();
+    await student.reload();
+    await vote.waitFor();
+    expect(await readSummary()).toHaveProperty(['voteCountByLesson', SECTION], 1);
+  });
+});
