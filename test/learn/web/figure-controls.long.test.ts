@@ -150,6 +150,7 @@ describe('a figure', NEEDS_CHROMIUM, () => {
     await (await play(page, 'request-vote')).press('Home');
     await goToSection(otherTab, 'no-op');
     await play(otherTab, 'no-op');
+    await page.bringToFront();
     await goToSection(page, 'committing');
     const choose = async (name: string): Promise<void> => {
       await page.locator('#committing').getByRole('button', { name: 'Contents' }).click();
