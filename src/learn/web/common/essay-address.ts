@@ -6,7 +6,7 @@ import { readTabText, storeTabText } from './history-entry.ts';
 
 /** Sets the section to which the link "Essay" leads. Anything but the name of a section is ignored. */
 export function rememberEssayPlace(name: string | undefined): void {
-  if (findPart(name) !== undefined) storeTabText('essayPlace', name);
+  if (findPart(name) !== undefined && name !== getEssayPlace()) storeTabText('essayPlace', name);
 }
 
 export function getEssayPlace(): string {
