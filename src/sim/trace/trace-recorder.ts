@@ -8,16 +8,20 @@ import type { Request } from '../../net/protocol.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import { SafetyChecker, findEntry } from './safety.ts';
+import { thinTrace } from './thinning.ts';
 import { ClientTracer } from './trace-clients.ts';
 import { ServerTracer } from './trace-servers.ts';
 import { MessageTracer } from './trace-traffic.ts';
 import type { Frame, TraceEvent, SafetyProperty, Trace, Violation } from './trace.ts';
 
-/** The maximum number of frames in a trace, which is enough for about a minute of heartbeats between five servers. */
+/**
+ * The maximum number of recent frames, which is enough for about a minute of heartbeats between five servers. A trace
+ * keeps at most as many again of its older frames.
+ */
 export const FRAMES_MAX = 10_000;
 /**
  * The limit on the product of the frame count and the length of the longest log. It bounds memory use, because each
- * frame that changes a log holds a copy of that log.
+ * frame that changes a log holds a copy of that log. The older frames get a quarter of it in addition.
  */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
 /** The frames that lead up to a violation are never dropped, so that it can still be explained. */
@@ -38,6 +42,8 @@ export class TraceRecorder {
   /** The first violation of each property, oldest first. */
   #violations: readonly Violation[] = [];
   #frames: Frame[] = [];
+  /** The index of the first recent frame. The frames before it have been thinned out. */
+  #recentIndex = 0;
   /** An immutable copy of the frames for readers. It is reset to undefined when a frame is added. */
   #publishedTrace: Trace | undefined;
   #links: Frame['links'] = [];
@@ -160,8 +166,9 @@ export class TraceRecorder {
 
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
-    if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION) {
-      this.#dropOldFrames(0.75 * framesMax);
+    if (this.#frames.length - this.#recentIndex > framesMax) {
+      const oldFramesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount / 4);
+      this.#dropOldFrames(Math.ceil(0.75 * framesMax), Math.ceil(oldFramesMax));
     }
   }
 
@@ -169,17 +176,18 @@ export class TraceRecorder {
     if (this.findViolation(violation.property) === undefined) this.#violations = [...this.#violations, violation];
   }
 
-  #dropOldFrames(keepCount: number): void {
-    const allFrames = this.#frames;
-    const isKept = (i: number): boolean =>
-      i >= allFrames.length - keepCount ||
+  /** Keeps the newest `recentCount` frames, and up to `framesMax` older ones. */
+  #dropOldFrames(recentCount: number, framesMax: number): void {
+    const isPinned = (i: number): boolean =>
       this.#violations.some(({ frameIndex }) => i <= frameIndex && i > frameIndex - FRAMES_BEFORE_VIOLATION);
-    const keptFrames = allFrames.filter((_, i) => isKept(i));
+    const keptFrames = thinTrace(this.#frames, { recentIndex: this.#frames.length - recentCount, framesMax, isPinned });
+
     this.#violations = this.#violations.map((violation) => ({
       ...violation,
-      frameIndex: keptFrames.findIndex((frame) => frame === allFrames[violation.frameIndex]),
+      frameIndex: [...keptFrames.keys()].indexOf(violation.frameIndex),
     }));
-    this.#frames = keptFrames;
+    this.#frames = [...keptFrames.values()];
+    this.#recentIndex = this.#frames.length - recentCount;
   }
 }
 

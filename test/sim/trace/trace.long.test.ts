@@ -5,7 +5,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/trace/trace-recorder.ts';
 import { runCommands, withExecutor, readLastFrame, runRandomCommands } from './traced-executor.ts';
 
-test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>
+test('a long trace drops frames, but keeps the frame in which a violation occurred', () =>
   withExecutor(
     { nodes: 5, timeoutOrder: [1, 3], extensions: [], mutantName: 'commits-without-majority' },
     async (executor) => {
@@ -18,7 +18,7 @@ test('a long trace drops its oldest frames, but keeps the frame in which a viola
       const frame = at(time.trace(), violation.frameIndex);
       await runCommands(executor, 'run 90s');
       expect(time.trace().length).toBeLessThan(1.1 * FRAMES_MAX);
-      expect(at(time.trace(), 0).atMs).toBeGreaterThan(0);
+      expect(time.trace().some(({ gap }) => gap === 'idle')).toBe(true);
       expect(time.violation()?.text).toBe(violation.text);
       expect(time.trace()[time.violation()?.frameIndex ?? -1]).toBe(frame);
     },

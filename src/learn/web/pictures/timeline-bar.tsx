@@ -3,6 +3,7 @@
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../../sim/trace/trace.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from '../common/glyphs.tsx';
+import { wrapText } from '../common/prose.tsx';
 
 interface TimelineProps {
   readonly trace: Trace;
@@ -30,6 +31,14 @@ interface EventMarker {
   readonly text: string;
 }
 
+interface TraceSummary {
+  /** The moments at which the highest term increased. */
+  readonly terms: { term: number; atMs: number }[];
+  readonly markers: EventMarker[];
+  /** The stretches whose frames a long run has dropped. */
+  readonly gaps: [fromMs: number, toMs: number][];
+}
+
 const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 
 /**
@@ -40,7 +49,8 @@ const TRACK_GROWTH_STEP_MS = 250;
 
 /** Draws the track and the playback controls around it. */
 export function Timeline(props: TimelineProps): ReactNode {
-  const { nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed, formatTime = formatSeconds } = props;
+  const { trace, nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed, formatTime = formatSeconds } = props;
+  const cutMs = trace.findLast(({ gap }) => gap === 'limit')?.atMs;
   return (
     <footer className="timeline">
       <button className="quiet" aria-label="Step back" title="Step back" onClick={() => onStep(-1)}>
@@ -53,6 +63,7 @@ export function Timeline(props: TimelineProps): ReactNode {
         <Icon name="step" />
       </button>
       <Track {...props} />
+      {cutMs !== undefined && <small>{wrapText(`The past before ${formatTime(cutMs)} is cut off.`)}</small>}
       <b className="wide-only" translate="no">
         {formatTime(nowMs)}
       </b>
@@ -84,7 +95,7 @@ function formatSeconds(ms: number): string {
  */
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
-  const { terms, markers } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
+  const { terms, markers, gaps } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
 
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
@@ -111,6 +122,9 @@ function Track(props: TimelineProps): ReactNode {
             {term}
           </span>
         </div>
+      ))}
+      {gaps.map(([fromMs, toMs]) => (
+        <i key={toMs} className="gap" style={createPositionStyle(fromMs, toMs)} />
       ))}
       <input
         type="range"
@@ -140,12 +154,11 @@ function Track(props: TimelineProps): ReactNode {
   );
 }
 
-/** Finds the moments at which the highest term increased, and the events that get a marker on the track. */
-function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]; markers: EventMarker[] } {
-  const terms: { term: number; atMs: number }[] = [];
-  const markers: EventMarker[] = [];
-  for (const [i, { atMs, servers, links }] of trace.entries()) {
+function summarizeTrace(trace: Trace): TraceSummary {
+  const { terms, markers, gaps }: TraceSummary = { terms: [], markers: [], gaps: [] };
+  for (const [i, { atMs, servers, links, gap }] of trace.entries()) {
     const previousFrame = trace[i - 1];
+    if (gap !== undefined && previousFrame !== undefined) gaps.push([previousFrame.atMs, atMs]);
     const faultCountChange = links.length - (previousFrame?.links ?? links).length;
     if (faultCountChange > 0) markers.push({ atMs, icon: 'cut', text: 'Links fail' });
     if (faultCountChange < 0) markers.push({ atMs, icon: 'check', text: 'Links are repaired' });
@@ -166,7 +179,7 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
       else if (previousState.currentTerm > 0) markers.push({ atMs, icon: 'restart', text: `n${id} is running again` });
     }
   }
-  return { terms, markers };
+  return { terms, markers, gaps };
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Decides how fast a trace is played, and at which of its frames single-stepping stops. */
 
+import { at } from '../../../lib/assert.ts';
 import type { Frame, Message, Trace } from '../../../sim/trace/trace.ts';
 import { summarizeProgress } from '../../lessons/dead-end.ts';
 
@@ -36,6 +37,13 @@ export function findFrameIndex(trace: Trace, atMs: number): number {
     else high = middle - 1;
   }
   return low;
+}
+
+/** Returns the times of the frames around a moment, if the trace has dropped the frames between them. */
+export function findGap(trace: Trace, atMs: number): { readonly fromMs: number; readonly toMs: number } | undefined {
+  const index = findFrameIndex(trace, atMs);
+  const nextFrame = trace[index + 1];
+  return nextFrame?.gap === undefined ? undefined : { fromMs: at(trace, index).atMs, toMs: nextFrame.atMs };
 }
 
 function isRoutine({ rpc, kind }: Message): boolean {
