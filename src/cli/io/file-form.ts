@@ -21,7 +21,6 @@ export const JSON_LINES_RULE = 'expected one JSON object on each line';
 
 /** How other forms of text begin, and what to tell the user. */
 const OTHER_TEXT_FORMS = [
-  [/^(?:\xff\xfe|\xfe\xff|\0\{|\{\0)/, 'it is UTF-16; save it as UTF-8'],
   [/^\s*\[\s*[[\]{"]/, `it is a JSON array, ${JSON_LINES_RULE}`],
   [/^\s*\{[ \t\r]*\n\s*"/, `it is JSON that spans several lines, ${JSON_LINES_RULE}`],
   [/^[^\n\r]*\}[ \t]*\r+[ \t]*\{/, 'its lines end with CR alone; save it with LF or CR LF'],
@@ -35,8 +34,14 @@ export function describeArchive(head: Uint8Array): string | undefined {
   return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
+/** Says what to do with a file that begins with `head`, if it is UTF-16, with a byte order mark or without one. */
+export function describeUtf16(head: Uint8Array): string | undefined {
+  const isUtf16 = /^(?:\xff\xfe|\xfe\xff|\0[\s#{]|[\s#{]\0)/.test(toLatin1(head.subarray(0, 2)));
+  return isUtf16 ? 'it is UTF-16; save it as UTF-8' : undefined;
+}
+
 /** Says why a file that begins with `head` does not consist of JSON lines, if its beginning shows that. */
 export function describeNonJsonLines(head: Uint8Array): string | undefined {
   const text = toLatin1(stripByteOrderMark(head));
-  return describeArchive(head) ?? OTHER_TEXT_FORMS.find(([pattern]) => pattern.test(text))?.[1];
+  return describeArchive(head) ?? describeUtf16(head) ?? OTHER_TEXT_FORMS.find(([pattern]) => pattern.test(text))?.[1];
 }

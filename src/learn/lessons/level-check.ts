@@ -32,12 +32,7 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 
   try {
     yield* checkCommandsAreAllowed(level, solution, lineNumbers.solution);
-    const result = await playLevel(level, solution, executor);
-    const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
-    await waitForOutcomes(result.outcomes, executor);
-
-    const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.prelude);
-    if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
+    const { result, unmetGoals } = await playSolution(level, executor);
     const problems = [
       ...describeFailures(result.outcomes.slice(prelude.length), solution, lineNumbers.solution),
       ...unmetGoals,
@@ -56,6 +51,24 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
     if (!(error instanceof OxideError)) throw error;
     yield { hasPassed: false, text: `The level cannot be played: ${error.message}` };
   }
+}
+
+/**
+ * Plays the set-up and the solution, whose moves may be what a request of the set-up waits for.
+ *
+ * @throws OxideError that names the line, if the set-up fails
+ */
+export async function playSolution(
+  level: Level,
+  executor: Executor,
+): Promise<{ readonly result: PlayResult; readonly unmetGoals: readonly string[] }> {
+  const result = await playLevel(level, level.solution, executor);
+  const unmetGoals = level.solution.length > 0 ? describeUnmetGoals(level, executor) : [];
+  await waitForOutcomes(result.outcomes, executor);
+
+  const [setupFailure] = describeFailures(result.outcomes, level.prelude, level.lineNumbers.prelude);
+  if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
+  return { result, unmetGoals };
 }
 
 /** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */

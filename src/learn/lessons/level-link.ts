@@ -1,6 +1,7 @@
 /**
  * Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. In that text,
- * unlike in a file, an indented line has no meaning. Links that are in use rely on this, for their author's notes.
+ * unlike in a file, an indented line has no meaning, and nor has a second `# cluster` or `# broken`. Links that are in
+ * use rely on this.
  */
 
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
@@ -39,7 +40,7 @@ export async function parseLevelFragment(fragment: string): Promise<Level> {
   const source = isWellFormed ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
-    return parseLevel(source.replaceAll(/^[^\S\r\n].*/gm, ''));
+    return parseLevel(source.replaceAll(/^[^\S\r\n].*/gm, ''), true);
   } catch (error) {
     return throwBadRequest(`Cannot read the level in this link, ${getErrorMessage(error)}`);
   }

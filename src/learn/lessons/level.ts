@@ -86,9 +86,10 @@ const ANSWERS_MAX = 6;
 /**
  * Parses the text of a level.
  *
+ * @param ignoresRepeats whether a second line of a header with only one value is ignored, rather than an error
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
-export function parseLevel(source: string): Level {
+export function parseLevel(source: string, ignoresRepeats = false): Level {
   if (source.length > LEVEL_CHARACTERS_MAX) {
     throw new ScriptFailure(1, `A level has at most ${LEVEL_CHARACTERS_MAX} characters`);
   }
@@ -117,6 +118,8 @@ export function parseLevel(source: string): Level {
       `The line "# ${missingHeader}${missingHeader === 'solution' ? '' : ': …'}" is missing`,
     );
   }
+
+  if (!ignoresRepeats) checkSingleHeaders(parts);
 
   const mutantNames = MUTANTS.map(({ name }) => name);
   const [mutantName] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
@@ -187,6 +190,18 @@ function isMeantAsHeader(label: string, hasColon: boolean): boolean {
   const hasHeaderForm = hasColon && /^[a-z-]+$/.test(label);
   const beginsWithName = HEADERS.some((name) => label.startsWith(`${name} `));
   return hasHeaderForm || beginsWithName || findNearestWord(label.toLowerCase(), HEADERS) !== undefined;
+}
+
+/** Throws a `ScriptFailure` if a header that has only one value has a second line. */
+function checkSingleHeaders(parts: ReadonlyMap<Part, readonly Line[]>): void {
+  for (const name of ['cluster', 'broken'] as const) {
+    const [first, second] = parts.get(name) ?? [];
+    if (first === undefined || second === undefined) continue;
+    throw new ScriptFailure(
+      second.lineNumber,
+      `A level has only one "# ${name}:", and line ${first.lineNumber} has it`,
+    );
+  }
 }
 
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */

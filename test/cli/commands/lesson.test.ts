@@ -43,6 +43,24 @@ test('link prints a link that contains the level, and rejects a file that is not
   expect(invalidResult.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
 
+test.each([
+  ['link', 'run until leader n3', 'line 8: "run until leader n3": Expected leader n3'],
+  ['link', 'crash n7', 'line 8: "crash n7": there is no n7'],
+  ['--port=0', 'crash n7', 'line 8: "crash n7": there is no n7'],
+])('lesson %s prints no link if the set-up "%s" fails', async (word, line, message) => {
+  const result = await runInProcess(['lesson', word, '-'], { stdin: LEVEL.replace('run until leader n1', line) });
+  expect(result).toMatchObject({ code: 1, out: '', err: expect.stringContaining(message) });
+});
+
+test.each([
+  ['with a byte order mark', Buffer.from(`\ufeff${LEVEL}`, 'utf16le')],
+  ['big-endian and without a mark', Buffer.from(LEVEL, 'utf16le').swap16()],
+])('a level in UTF-16, %s, is told so', async (_, stdin) => {
+  const { code, err } = await runInProcess(['lesson', 'link', '-'], { stdin });
+  expect(err).toContain('it is UTF-16; save it as UTF-8');
+  expect(code).toBe(64);
+});
+
 test('a mistyped subcommand is reported as unknown, and is not treated as a file name', async () => {
   const { code, err } = await runInProcess(['lesson', 'chek', 'my-level.txt']);
   expect(err).toContain('There is no action "chek"');

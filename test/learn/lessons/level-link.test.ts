@@ -48,6 +48,15 @@ test.each(['# gaol: equal', '# Goal: equal', '# goal equal', '# objective: equal
   },
 );
 
+test.each(['# cluster: 5 nodes', '#broken : half-is-a-majority'])(
+  'a second line %j is refused in a file, but a link that has it opens the same level',
+  async (line) => {
+    const source = `${LEVEL_SOURCE}# broken: any-log-wins\n`;
+    expect(() => parseLevel(source + line)).toThrow(/line 13: A level has only one "# \w+:", and line (2|12) has it/);
+    expect(await parseLevelFragment(forgeFragment(source + line))).toEqual(parseLevel(source));
+  },
+);
+
 test('a link of version 0.1.0, whose indented lines were skipped, opens the same level', async () => {
   const fragment = forgeFragment(`${LEVEL_SOURCE}  Students often crash n2.\r\n\tcrash n2\n # goal: equal\n`);
   expect(await parseLevelFragment(fragment)).toEqual(parseLevel(LEVEL_SOURCE));
