@@ -14,6 +14,7 @@ import {
   placeMessages,
 } from '../../../src/learn/web/pictures/cluster-layout.ts';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
+import { Timeline } from '../../../src/learn/web/pictures/timeline-bar.tsx';
 import { findSplitVote } from '../../../src/learn/web/pictures/votes.tsx';
 import type { Frame, PendingMessage, ServerState, TraceEvent } from '../../../src/sim/trace/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
@@ -220,4 +221,32 @@ test('the history and the client of a figure do not depend on the wording of a r
     { isRead: false, label: 'x=2 (retry) …' },
   ]);
   expect(findClientCall(trace, 0, moment)?.command).toBe('x=2 (retry)');
+});
+
+test.each([
+  ['voter voter voter voter voter', 2, true],
+  ['voter voter voter voter voter', 3, false],
+  ['voter voter voter voter learner', 2, false],
+  ['learner voter voter voter', 2, true],
+  ['leaving voter voter joining', 2, false],
+])('among "%s", with the first %i wiped, whether `replace` is advised is %s', (roles, wipedCount, isAdvised) => {
+  const memberships = ['voter', 'learner', 'joining', 'leaving'] as const;
+  const servers = roles.split(' ').map((role, i) =>
+    createServer(i + 1, [], {
+      membership: memberships.find((each) => each === role) ?? 'none',
+      ...(i < wipedCount && { isWiped: true, exclusion: 'refused' }),
+    }),
+  );
+  const actions = [{ label: 'Replace', command: 'replace n1' }];
+  const props = { frame: createFrame(0, ...servers), selection: { kind: 'server', id: 1 }, actions } as const;
+  const html = renderToStaticMarkup(createElement(Inspector, props));
+  expect(html).toContain(isAdvised ? 'repairs it' : 'no membership change can repair');
+});
+
+test.each(['limit', 'idle'] as const)('the timeline tells of a cut past only for the limit: %s', (gap) => {
+  const trace = [createFrame(0), { ...createFrame(5000), gap }];
+  const handlers = { onSeek() {}, onPlayPause() {}, onStep() {} };
+  const view = { trace, nowMs: 5000, endMs: 5000, violation: undefined, isPlaying: false };
+  const html = renderToStaticMarkup(createElement(Timeline, { ...view, ...handlers }));
+  expect(html.includes('The past before 5.000 s is cut off')).toBe(gap === 'limit');
 });

@@ -130,8 +130,11 @@ function describeSituation(
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
   if (exclusion !== undefined) {
     const reason = exclusion === 'refused' ? 'so its peers refuse it' : 'and waits for its peers';
+    if (hasLostMajority(frame)) {
+      return `It was wiped, ${reason}. No majority has kept its data, so no membership change can repair the cluster.`;
+    }
     const remedy = actions.some(({ command }) => command === `replace n${id}`)
-      ? `While there is a leader, \`replace n${id}\` repairs it.`
+      ? `While a leader reaches a majority, \`replace n${id}\` repairs it.`
       : 'It can return only as a new server, through a membership change (§6).';
     return `It was wiped, ${reason}. ${remedy}`;
   }
@@ -156,6 +159,14 @@ function describeSituation(
   const replicas = [id, ...progress.filter(({ matchIndex }) => matchIndex >= index).map((each) => each.id)];
   const copiesText = `index ${index} (term ${term}) is on ${describeAgreement(frame, id, replicas)}`;
   return `As far as n${id} knows, ${copiesText}. It cannot be marked as committed yet.`;
+}
+
+/** Whether so many voters were wiped that the others can never commit an entry, in C-old or in C-new. */
+function hasLostMajority({ servers }: Frame): boolean {
+  return ['leaving', 'joining'].some((side) => {
+    const voters = servers.filter(({ membership }) => membership === 'voter' || membership === side);
+    return voters.filter(({ isWiped }) => isWiped !== true).length <= voters.length / 2;
+  });
 }
 
 /** Counts the servers that have granted a vote or stored an entry, in each group of voters that must agree. */
