@@ -4,6 +4,7 @@ import { at } from '../../lib/assert.ts';
 import { findTerm } from '../../sim/trace/safety.ts';
 import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/trace/trace.ts';
 import { previewDelivery, type RaftVariant } from './delivery-preview.ts';
+import type { LessonSetup } from './lesson.ts';
 
 /**
  * A message that has arrived, the state of its receiver before and after that step, and the kind of reply that it got.
@@ -32,6 +33,8 @@ export const STOP_EVENTS: Readonly<Record<string, (delivery: Delivery) => boolea
 
 /** Playback stops this long before the message arrives, so that the student can still act on the message. */
 const LEAD_MS = 0.01;
+/** The times of a replay differ from those of its run by less than this. */
+const ROUNDING_MS = 1e-6;
 
 /** The moment just before a message arrives, and the lesson text that says what its receiver will do. */
 export interface MessageStop {
@@ -39,6 +42,17 @@ export interface MessageStop {
   readonly message: Message;
   readonly atMs: number;
   readonly text: string;
+}
+
+/**
+ * Finds the stop at which a view of `atMs` stands. The time of a command does not count, because the markers of the
+ * timeline lead there too.
+ */
+export function findStopAt(trace: Trace, atMs: number, lesson: LessonSetup): MessageStop | undefined {
+  const isNow = (moment: { readonly atMs: number }): boolean => Math.abs(moment.atMs - atMs) < ROUNDING_MS;
+  const isAtCommand = trace.some((frame) => isNow(frame) && frame.events[0]?.kind === 'command');
+  const stop = findMessageStop(trace, atMs + ROUNDING_MS, lesson.stopEvents ?? [], lesson);
+  return stop !== undefined && isNow(stop) && !isAtCommand ? stop : undefined;
 }
 
 /** Finds the first message that has arrived after `afterMs` and has caused one of `events`. */

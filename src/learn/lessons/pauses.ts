@@ -181,6 +181,14 @@ export function formatPauseReason(reason: PauseReason): string {
   }
 }
 
+/** Works like {@link formatPauseReason} for the replay with the rule on, which has neither a goal nor hints. */
+export function formatReplayPause(reason: PauseReason): string {
+  const advice = '“Reset” switches the rule off again.';
+  if (reason.kind === 'deadEnd') return `Nothing more happens by itself. ${advice}`;
+  if (reason.kind === 'longRun') return `The rule is still on. Keep running, or go back. ${advice}`;
+  return formatPauseReason(reason);
+}
+
 function formatElection({ leader, term }: Election): string {
   return `n${leader} has been elected leader of term ${term}.`;
 }

@@ -1,10 +1,13 @@
 /** Tests that a long run keeps the student's moves: in the timeline, at its time limit, and through a slow reload. */
 
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
-import type { Player } from '../../../src/learn/web/play/player.ts';
+import { type Player, type SavedRun } from '../../../src/learn/web/play/player.ts';
+import { RUN_MS_MAX } from '../../../src/learn/web/play/scene.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { closePlayers, openPlayer } from './players.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 afterEach(closePlayers);
 
@@ -48,3 +51,84 @@ test.each([
   await player.runCommand('crash n5');
   expect(player.view).toMatchObject({ moveCount: 3, notice: '' });
 });
+
+/** Returns a saved run of free play with one move. */
+async function saveLongRun(move: string, endMs: number): Promise<SavedRun> {
+  const player = await openPlayer('free');
+  await player.runCommand(move);
+  const savedRun = defined(player.saveRun(), 'run');
+  return { ...savedRun, nowMs: endMs, playthrough: { ...savedRun.playthrough, endMs } };
+}
+
+test('neither steps nor moves take a run beyond the time up to which it can be restored', async () => {
+  const player = await openPlayer('free');
+  await player.open('free', true, await saveLongRun('power cut', RUN_MS_MAX - 1050));
+  for (let i = 0; i < 3; i++) await player.step(1);
+  await player.runCommand('restart all');
+  expect(player.view).toMatchObject({ moveCount: 1, notice: expect.stringContaining('time limit') });
+  expect(player.view.endMs).toBeLessThan(RUN_MS_MAX);
+});
+
+/** Begins to restore a run, and lets an hour pass on the player's timers before that replay can end. */
+async function restoreSlowly(player: Player, savedRun: SavedRun): Promise<{ readonly opened: Promise<void> }> {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const opened = player.open('free', true, savedRun);
+  while (vi.getTimerCount() === 0) await new Promise(setImmediate);
+  vi.advanceTimersByTime(3_600_000);
+  return { opened };
+}
+
+test('a slow reload says so, and ends with the saved run', async () => {
+  const savedRun = await saveLongRun('crash n3', 2000);
+  const player = await openPlayer('no-majority');
+  const { opened } = await restoreSlowly(player, savedRun);
+  expect(player.view).toMatchObject({ scene: undefined, restoringScene: { name: 'free' } });
+  await opened;
+  expect(player.view).toMatchObject({ scene: { name: 'free' }, restoringScene: undefined, moveCount: 1 });
+  expect(player.view.endMs).toBeCloseTo(2000);
+});
+
+test('a slow reload ends when another page is opened, even if it still waits behind another one', async () => {
+  const savedRun = await saveLongRun('crash n3', RUN_MS_MAX);
+  const player = await openPlayer('no-majority');
+  await restoreSlowly(player, savedRun);
+  const shownMoveCounts = new Set<number>();
+  player.subscribe(() => shownMoveCounts.add(player.view.moveCount));
+  void player.open('free', true, savedRun);
+  await player.open('free', false);
+  expect(player.view).toMatchObject({ scene: { name: 'free' }, restoringScene: undefined, notice: '' });
+  expect([...shownMoveCounts]).toEqual([0]);
+});
+
+test(
+  'the page keeps a run through reloads during its replay, until the student begins anew',
+  NEEDS_CHROMIUM,
+  async () => {
+    const savedRun = await saveLongRun('load on', RUN_MS_MAX);
+    const browser = await launchChromium();
+    onTestFinished(() => browser.close());
+    const page = await openWatchedPage(browser, { reducedMotion: 'reduce' });
+    await page.goto(`${new URL('../../../dist/oxide-kv.html', import.meta.url).href}#free`);
+    await page.locator('.timeline').waitFor();
+
+    // These listeners run after the page's own, and so replace the run that the page has saved.
+    await page.evaluate((run) => {
+      const record = JSON.stringify({ fragment: 'free', run });
+      for (const event of ['pagehide', 'visibilitychange']) {
+        addEventListener(event, () => sessionStorage.setItem(history.state.visitKey, record));
+      }
+    }, savedRun);
+    const button = page.getByRole('button', { name: 'Begin anew' });
+    for (let i = 0; i < 2; i++) {
+      await page.reload();
+      await button.waitFor();
+    }
+
+    await button.click();
+    await page.locator('.timeline').waitFor();
+    await page.reload();
+    await page.locator('.timeline').waitFor();
+    expect(takeTranslationFaults()).toEqual([]);
+  },
+);

@@ -77,6 +77,24 @@ describe('a stop at a message', () => {
     expect(player.view.isSolved).toBe(true);
   });
 
+  test('is what its link opens with, and a link from before it does not show the win either', async () => {
+    const player = await openLevel('goal: n2 in term 2', 'stop: refused vote');
+    const { notice, nowMs } = player.view;
+    const linked = await openPlayer(defined(await player.share(), 'link'));
+    expect(linked.view).toMatchObject({ isSolved: false, notice, stop: { event: 'refused vote' } });
+    await playUntilPaused(linked);
+    expect(linked.view).toMatchObject({ isSolved: true, isOwnRun: false });
+
+    player.seek(nowMs - 1);
+    expect((await openPlayer(defined(await player.share(), 'link'))).view).toMatchObject({
+      isSolved: false,
+      nowMs: nowMs - 1,
+    });
+    await playUntilPaused(player);
+    player.seek(nowMs - 1);
+    expect((await openPlayer(defined(await player.share(), 'link'))).view.isSolved).toBe(true);
+  });
+
   test('claims no refusal if the rule is switched off', async () => {
     const player = await openLevel('goal: leader n3', 'broken: any-log-wins', 'stop: refused vote, skipped check');
     expect(player.view.stop?.event).toBe('skipped check');

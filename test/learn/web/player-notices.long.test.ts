@@ -59,6 +59,14 @@ describe('a level', () => {
   });
 });
 
+test('the replay with the rule on speaks of no hint, goal or move, because it offers none', async () => {
+  const player = await openPlayer('a-stale-read');
+  await revealSolution(player);
+  await player.replayWithRuleOn();
+  await playUntilPaused(player);
+  expect(player.view.notice).toBe('Nothing more happens by itself. “Reset” switches the rule off again.');
+});
+
 describe('free play', () => {
   test.each(['crash n9', 'set x 1 via n9', 'remove n9'])(
     'refuses "%s" in the past and in the present, and keeps the run',
@@ -122,6 +130,13 @@ describe('a shared link', () => {
       const player = await openPlayer(fragment + end);
       expect(player.view).toMatchObject({ notice: '', scene: { urlFragment: fragment } });
     }
+  });
+
+  test('of a level that was solved and played on is solved, although its goal no longer holds', async () => {
+    const player = await openPlayer('a-split-vote');
+    await revealSolution(player);
+    while (!player.view.trace.at(-1)?.servers.some(({ role }) => role === 'leader')) await player.step(1);
+    expect((await openPlayer(defined(await player.share(), 'link'))).view.isSolved).toBe(true);
   });
 
   test('reopens the same run of the scene "free"', () => expectLinkReopensRun('free'));

@@ -113,12 +113,13 @@ describe('a saved run', () => {
     expect(view).toMatchObject({ notice: player.view.notice, nowMs: player.view.nowMs, isPlaying: false });
   });
 
-  test('is dropped if it cannot be replayed', async () => {
+  test('is dropped with a notice if it cannot be replayed', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     const savedRun = { ...defined(player.saveRun(), 'run'), hintCount: 1 };
     const playthrough = { commands: [{ atMs: player.view.endMs, text: 'no such command' }], endMs: player.view.endMs };
     await player.open(FIRST_LEVEL.name, true, { ...savedRun, playthrough });
-    expect(player.view).toMatchObject({ scene: { name: FIRST_LEVEL.name }, moveCount: 0, hintCount: 0, notice: '' });
+    expect(player.view).toMatchObject({ scene: { name: FIRST_LEVEL.name }, moveCount: 0, hintCount: 0 });
+    expect(player.view.notice).toContain('cannot be replayed');
   });
 });
 

@@ -9,13 +9,14 @@ import { at, defined } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
 import { type Action, checkHaveGreeted, isOmittedFromCommandLog, performAction } from '../../../script/action.ts';
 import { type CommandDefinition, COMMANDS, parseCommand } from '../../../script/commands.ts';
+import type { Condition } from '../../../script/conditions.ts';
 import { Executor } from '../../../script/executor.ts';
 import { waitForNextLine } from '../../../script/script.ts';
 import { mutantRegistry } from '../../../sim/mutants/index.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { VirtualCluster } from '../../../sim/virtual/virtual-cluster.ts';
-import { parseAction, startLesson } from '../../lessons/lesson.ts';
+import { parseAction, parseGoals, startLesson } from '../../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /**
@@ -32,7 +33,7 @@ const REPLAY_SLICE_MS = 250;
  */
 const EFFECT_MS_MAX = 10;
 /** A server takes longer than that to start, or to write a snapshot. */
-const SLOW_EFFECT_MS_MAX = 100;
+export const SLOW_EFFECT_MS_MAX = 100;
 const EFFECT_SLICE_MS = 0.5;
 
 const NO_MOVE_MESSAGE = 'Only commands that change the cluster are allowed here. Use the timeline to control time';
@@ -74,9 +75,12 @@ export class Run {
    */
   preludeEndMs = 0;
   readonly #cluster: VirtualCluster;
+  readonly #goals: readonly Condition[];
+  #hasMetGoals = false;
 
-  private constructor(cluster: VirtualCluster) {
+  private constructor(cluster: VirtualCluster, goals: readonly Condition[]) {
     this.#cluster = cluster;
+    this.#goals = goals;
     this.executor = new Executor(cluster);
   }
 
@@ -94,6 +98,7 @@ export class Run {
         defersStart: true,
         isTraced: true,
       }),
+      parseGoals(scene.lesson),
     );
 
     const stop = (): void => void run.#cluster.stop();
@@ -122,6 +127,12 @@ export class Run {
   /** The newest frame. */
   get frame(): Frame {
     return defined(this.executor.time.trace().at(-1), 'frame');
+  }
+
+  /** Returns whether the goals of the lesson hold now, or have held at an earlier call. A win is never taken back. */
+  checkGoals(): boolean {
+    this.#hasMetGoals ||= this.#goals.length > 0 && this.#goals.every((goal) => this.executor.isConditionMet(goal));
+    return this.#hasMetGoals;
   }
 
   /**
@@ -199,9 +210,14 @@ export class Run {
     });
     this.preludeEndMs = this.nowMs;
 
+    // Goals may hold only for a while, as a split vote does, so the replay checks them on its way without stopping.
+    const watchGoals = (): boolean => {
+      this.checkGoals();
+      return false;
+    };
     const advanceTo = async (atMs: number): Promise<void> => {
       while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted) {
-        await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
+        await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs), watchGoals);
       }
       signal.throwIfAborted();
     };
@@ -213,6 +229,7 @@ export class Run {
       await this.runCommand(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });
+      this.checkGoals();
     }
     await advanceTo(playthrough.endMs);
   }

@@ -35,6 +35,17 @@ export interface Playthrough {
 export const COMMANDS_MAX = 500;
 export const RUN_MS_MAX = 900_000;
 
+/**
+ * Guards an advance by about `ms`. A run beyond the limit could be neither shared nor restored.
+ *
+ * @throws OxideError if the run has no room for it
+ */
+export function checkTimeIsLeft(nowMs: number, ms: number): void {
+  // An advance may overshoot by a fraction of a millisecond.
+  if (nowMs + ms + 1 < RUN_MS_MAX) return;
+  throw new OxideError('too_large', 'This run has reached its time limit. Reset it to continue');
+}
+
 /** These validate a run that the browser has stored. */
 export const TIME_VALIDATOR: Validator<number> = expectNumber(0, RUN_MS_MAX);
 export const PLAYTHROUGH_VALIDATOR: Validator<Playthrough> = expectFields({
