@@ -2,8 +2,6 @@
 
 import { Option } from '@commander-js/extra-typings';
 import { renderUnicodeCompact } from 'uqr';
-import { isLoopbackUrl } from '../../learn/lessons/classroom.ts';
-import { PageServer } from '../../learn/web/server/page-server.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
@@ -41,6 +39,9 @@ export async function servePage(
   const isUrl = nameOption !== undefined && /^https?:\/\/[^#]+$/.test(nameOption) && URL.canParse(nameOption);
   const name = nameOption === undefined || isUrl ? nameOption : parseHost(nameOption, 'Option --name');
 
+  // These modules parse all levels, which the help and a usage error should not wait for.
+  const { isLoopbackUrl } = await import('../../learn/lessons/classroom.ts');
+  const { PageServer } = await import('../../learn/web/server/page-server.ts');
   const onFirstError = (error: unknown): void => {
     err.line(`Warning: a request has failed: ${getErrorMessage(error)}`);
     err.line('The server keeps running, and prints no further failures.');
