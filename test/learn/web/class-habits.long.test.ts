@@ -85,6 +85,16 @@ for (const [browserName, options, drive] of BROWSERS) {
       }
     });
 
+    test('follows the teacher after Back, although it had left its entry before that got a key', async () => {
+      const phone = await drive();
+      const server = await join(phone, true);
+      await phone.run(() => history.replaceState(null, ''));
+      await phone.open(`${server.urls[0].replace('127.0.0.1', 'localhost')}another-site`);
+      await announce(server, 'section=timing');
+      await phone.go('Back');
+      await expect.poll(() => phone.run(findCenteredSection)).toBe('timing');
+    });
+
     test('cannot play a cluster that was taken over before the class, after any habit, until the answer', async () => {
       const phone = await drive();
       for (const [message, habit] of Object.entries(HABITS)) {

@@ -5,13 +5,11 @@ import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
 import { findPart } from '../../lessons/parts.ts';
-import { getEntryKey, readEntryRecord, updateEntryRecord } from './history-entry.ts';
+import { getEntryKey, readEntryRecord, readTabText, storeTabText, updateEntryRecord } from './history-entry.ts';
 import { getOrSetStoredValue } from './progress.ts';
 
 /** The class in which this page got to its place, if any. It is stored, because a reload keeps that place. */
 let joinedClassId = getOrSetStoredValue('joined');
-/** The teacher's section when an essay last heard of it. A new entry of the history begins with it. */
-let lastTeacherSection: string | undefined;
 
 interface FollowTeacherProps {
   readonly classState: ClassState | undefined;
@@ -65,8 +63,11 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
   // This comes second, because `follow` needs the section that was stored before.
   const entryKey = getEntryKey();
   useLayoutEffect(() => {
-    lastTeacherSection = teacherSection ?? readStoredTeacherSection() ?? lastTeacherSection;
-    if (lastTeacherSection !== undefined) updateEntryRecord({ teacherSection: lastTeacherSection });
+    // An entry without a record begins with that of the tab. It is new, or the student has left it before it was drawn.
+    const section = teacherSection ?? readStoredTeacherSection() ?? readTabText('teacherSection');
+    if (section === undefined) return;
+    updateEntryRecord({ teacherSection: section });
+    storeTabText('teacherSection', section);
   }, [entryKey, teacherSection]);
 
   const isAway = teacherSection !== undefined && teacherSection !== place;

@@ -7,7 +7,7 @@
 import { getValueAtPath, isObject, parseJson } from '../../../lib/validate.ts';
 
 type EntryRecord = Readonly<Record<string, unknown>>;
-type TabField = 'essayPlace' | 'essayEntryKey' | 'slide' | 'linkToken';
+type TabField = 'essayPlace' | 'essayEntryKey' | 'slide' | 'linkToken' | 'teacherSection';
 
 /** The key of the record that belongs to the whole tab, whichever entry it shows. */
 const TAB_KEY = 'oxide-kv.tab';
