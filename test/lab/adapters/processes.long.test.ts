@@ -52,6 +52,7 @@ describe('a node behind an adapter', { ...requireLinux('python3', 'go', 'gofmt',
     ['items = {"a": []}', 'items["a"].append(0); count = len(items["a"])'],
     ['def add(items=[]):\n    items.append(0)\n    return len(items)', 'count = add()'],
     ['import util', 'util.count += 1; count = util.count'],
+    ['from parts import util', 'util.count += 1; count = util.count'],
     ['', 'import util; util.count += 1; count = util.count'],
     ['def add():\n    add.count += 1\nadd.count = 0', 'add(); count = add.count'],
   ])('shares no variables in Python, and loses them in a crash: %j', async ([declaration, statement]) => {
@@ -61,7 +62,7 @@ class Raft:
     def __init__(self, io, saved):
         ${statement}
         self.current_term, self.log = count, []`;
-    const path = writeFiles({ 'raft.py': source, 'util.py': 'count = 0' });
+    const path = writeFiles({ 'raft.py': source, 'util.py': 'count = 0', 'parts/util.py': 'count = 0' });
     const compilation = await compile(path, createFolder(dirname(path), 'build'));
     const build = 'build' in compilation ? compilation.build : expect.unreachable(compilation.error.message);
     const program = new ChildProgram(build, { onSpawn: (pid) => onTestFinished(() => void process.kill(pid)) });

@@ -14,7 +14,9 @@ ENTRY_NAME = "raft" if IS_NAME_TAKEN else ENTRY_PATH.stem
 
 
 def is_student_module(module):
-    path = getattr(module, "__file__", None) or ""
+    """A folder without __init__.py is a module too, with a path instead of a file."""
+    path = getattr(module, "__file__", None)
+    path = path or next(iter(getattr(module, "__path__", ())), "")
     return isinstance(path, str) and path.startswith(STUDENT_FOLDER)
 
 
