@@ -221,6 +221,21 @@ export const MISPLACED_DATA: readonly MisplacedData[] = [
     EMPTY_LATER_WRITE,
     ...ENCODED_DATA,
   ),
+  createMisplacedData(
+    'later write with empty data, and the first index persisted',
+    'command',
+    /That lacks the data of/,
+    ['snapshotIndex: this.snapshotIndex,', 'firstIndex: this.snapshotIndex + 1,'],
+    [START_OF_CONSTRUCTOR, `${START_OF_CONSTRUCTOR} this.snapshotIndex = (this.firstIndex ?? 1) - 1;`],
+    createCommandWriteEdit(`${STAGE_4_FIELDS}, firstIndex: this.snapshotIndex + 1, snapshotData: ''`),
+  ),
+  createMisplacedData(
+    'install not persisted, and no retry below matchIndex',
+    'message',
+    /sent messages with log .* but restarted/,
+    ['this.snapshotData = m.data; this.save();', 'this.snapshotData = m.data;'],
+    ['Math.max(1, this.nextIndex[from] - 1)', 'Math.max(this.matchIndex[from] + 1, this.nextIndex[from] - 1)'],
+  ),
   createMisplacedData('later write without data, so no restore', 'command', /lacks the data/, EMPTY_LATER_WRITE, [
     'if (this.snapshotIndex > 0)',
     'if (this.snapshotData)',
@@ -246,6 +261,18 @@ export const MISPLACED_DATA: readonly MisplacedData[] = [
   createMisplacedData('constructor does not keep the data', undefined, /restarted/, [
     'io.restore(this.snapshotData);',
     "io.restore(this.snapshotData); this.snapshotData = '';",
+  ]),
+  createMisplacedData('constructor resets the placeholder', undefined, /constructor .* restarts with .*term 0/, [
+    START_OF_CONSTRUCTOR,
+    `${START_OF_CONSTRUCTOR} this.log[0] = { term: 0, command: null };`,
+  ]),
+  createMisplacedData('constructor compacts the log again', undefined, /The constructor of .* restarts with/, [
+    START_OF_CONSTRUCTOR,
+    `${START_OF_CONSTRUCTOR} this.log.splice(1, this.snapshotIndex);`,
+  ]),
+  createMisplacedData('install in a new term written without data', 'message', /That lacks the data of/, [
+    'this.snapshotData = m.data;',
+    '',
   ]),
   createMisplacedData('message without data', 'send', /sends its snapshot .* without/, [
     'data: this.snapshotData,',

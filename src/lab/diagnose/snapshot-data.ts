@@ -73,7 +73,7 @@ function lacksData(trace: Trace, json: string, index: number): boolean {
 }
 
 /** Whether a write or a message has a number that may stand for `index`. */
-function mayHaveIndex(trace: Trace, json: string, index: number): boolean {
+export function mayHaveIndex(trace: Trace, json: string, index: number): boolean {
   const offset = inferIndexOffset(trace.messages.find(({ purpose }) => purpose === 'vote request'));
   const values = offset === undefined ? [index, index - 1] : [index - offset];
   const numbers = [...json.replaceAll(DATA_PATTERN, '').matchAll(NUMBER_PATTERN)];
@@ -106,10 +106,13 @@ export function listWrites(trace: Trace, step: TracedStep): readonly Write[] {
  */
 export function findIncompleteWrite(trace: Trace, step: TracedStep, consequence: string): Finding | undefined {
   const index = getSnapshotIndex(step.previousState);
-  const lacksIndex = (json: string): boolean => !mayHaveIndex(trace, json, index) && !mayHaveEncodedData(json);
+  // A node may persist the first index after its snapshot instead.
+  const lacksIndex = (json: string): boolean =>
+    !mayHaveIndex(trace, json, index) && !mayHaveIndex(trace, json, index + 1) && !mayHaveEncodedData(json);
   const writes = listWrites(trace, step);
   const completeCount = writes.findLastIndex(({ json }) => !lacksData(trace, json, index) && !lacksIndex(json)) + 1;
-  const write = writes[completeCount];
+  // A step may write for another reason, such as a new term, before it gets the snapshot. So its last write counts.
+  const write = writes.findLast((each) => each.step === writes[completeCount]?.step);
   if (index === 0 || write === undefined) return undefined;
 
   const missingParts = [
