@@ -91,8 +91,7 @@ export class StoreCluster {
   /** Reads a key with the store's own command line, and returns the output. */
   runGetCommand(key: string): string {
     const endpoint = `127.0.0.1:${this.getClientPort(1)}`;
-    // With this variable, Node.js parses all its root certificates at each start.
-    const options = { encoding: 'utf8', env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined } } as const;
+    const options = { encoding: 'utf8' } as const;
     return this.#store.kind === 'etcd'
       ? execFileSync('etcdctl', ['get', key, '--endpoints', endpoint], options)
       : execFileSync(process.execPath, [findExecutable(this.#store.checkout), 'get', key, '-e', endpoint], options);
