@@ -1,9 +1,12 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
 
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '@commander-js/extra-typings';
+import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { assert } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { SEARCH_STEPS_MAX } from '../../sim/linearizability/check.ts';
@@ -14,11 +17,13 @@ import { describeNonJsonLines } from '../io/file-form.ts';
 import { readChunks, readIfStream, rejectDirectory } from '../io/input-file.ts';
 import { ProgressLine } from '../io/progress.ts';
 import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
-import { type CheckerMessage, type Verdict, startChecker } from '../run/checker.ts';
+import type { CheckerMessage, Verdict } from '../run/checker.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
 const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3 } as const;
+
+const SHELL = '/bin/sh';
 
 const OUT_OF_TIME_TEXT = 'the time ran out while the history was read. Give a larger --budget-ms';
 const OUT_OF_HEAP_TEXT =
@@ -112,6 +117,16 @@ async function fetchVerdict(
   // The system kills a process whose heap is larger than the free memory.
   if (/out of memory/i.test(errorText) || checker.signalCode === 'SIGKILL') return giveUp(OUT_OF_HEAP_TEXT, readCount);
   throw new Error(`The checker has ended with ${checker.signalCode ?? checker.exitCode}: ${errorText}`);
+}
+
+/** Starts the checker with the heap of this process. Only a shell can keep it from leaving a core dump when it aborts. */
+function startChecker(budgetMs: number): ChildProcess {
+  const flags = [...process.execArgv, '--disable-sigusr1'];
+  const launch = existsSync(SHELL)
+    ? { execPath: SHELL, execArgv: ['-c', 'ulimit -c 0; exec "$0" "$@"', process.execPath, ...flags] }
+    : { execArgv: flags };
+  const args = [String(budgetMs), String(process.pid)];
+  return fork(resolvePackageFile('#workers/check'), args, { ...launch, silent: true });
 }
 
 function giveUp(reason: string, operations: number): Verdict {

@@ -3,7 +3,6 @@
  * tell whether a history will fill it. The child reads the history from standard input, and sends its verdict.
  */
 
-import { type ChildProcess, fork } from 'node:child_process';
 import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { formatTable, formatCount } from '../../lib/units.ts';
@@ -27,13 +26,17 @@ export type CheckerMessage =
   | { readonly kind: 'malformed'; readonly problem: string }
   | { readonly kind: 'progress'; readonly readCount: number; readonly text: string };
 
-/** Runs this file, or the bundle that contains it, with the heap of this process. Infinity means no time limit. */
-export function startChecker(budgetMs: number): ChildProcess {
-  const execArgv = [...process.execArgv, '--disable-sigusr1'];
-  return fork(import.meta.filename, [String(budgetMs), String(process.pid)], { execArgv, silent: true });
+/** Infinity as `budgetMs` means no time limit. */
+export async function runChecker(budgetMs: number, parentPid: number): Promise<void> {
+  try {
+    send(await checkInput(budgetMs, parentPid));
+  } catch (error) {
+    if (!(error instanceof HistoryError)) throw error;
+    send({ kind: 'malformed', problem: error.message });
+  }
 }
 
-async function runChecker(budgetMs: number, parentPid: number): Promise<void> {
+async function checkInput(budgetMs: number, parentPid: number): Promise<Verdict> {
   const deadlineMs = performance.now() + budgetMs;
   const reader = new HistoryReader();
   const sendProgress = (text: string): void => send({ kind: 'progress', readCount: reader.operationCount, text });
@@ -56,7 +59,7 @@ async function runChecker(budgetMs: number, parentPid: number): Promise<void> {
       sendProgress(`Checked ${checkedCount} of ${history.length} operations`);
     },
   });
-  send({ kind: result.kind, json: convertResultToJson(result, history), lines: formatResult(result, history) });
+  return { kind: result.kind, json: convertResultToJson(result, history), lines: formatResult(result, history) };
 }
 
 function send(message: CheckerMessage): void {
@@ -146,11 +149,4 @@ function formatExplanation(lines: readonly ExplanationLine[], history: readonly 
     text,
   ]);
   return formatTable(rows).map((line) => `  ${line}`);
-}
-
-if (import.meta.main) {
-  runChecker(Number(process.argv[2]), Number(process.argv[3])).catch((error: unknown) => {
-    if (!(error instanceof HistoryError)) throw error;
-    send({ kind: 'malformed', problem: error.message });
-  });
 }

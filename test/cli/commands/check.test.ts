@@ -3,7 +3,7 @@
  * histories.
  */
 
-import { writeFileSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
@@ -13,7 +13,7 @@ import { sharedDirectory } from '../../support/directories.ts';
 import { formatHistory } from '../../support/history.ts';
 import { LONG } from '../../support/tags.ts';
 import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
-import { CliProcess } from '../processes.ts';
+import { BIN, CliProcess } from '../processes.ts';
 
 const folder = sharedDirectory();
 const file = join(folder, 'history.jsonl');
@@ -158,6 +158,18 @@ describe('oxide-kv check', () => {
     };
     expect(await check(few)).toMatchObject({ exitStatus: 0 });
     expect(await check(many)).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided: .* this heap/) });
+  });
+
+  test('leaves no core dump when the heap is full', LONG, async () => {
+    const line = { process: 1, op: 'set', key: 'k', start: 0, end: 1, outcome: 'ok' };
+    const lines = Array.from({ length: 1500 }, (_, i) => JSON.stringify({ ...line, value: `${i}€`.padEnd(20_000) }));
+    writeFileSync(file, lines.join('\n'));
+
+    const command = [process.execPath, '--max-old-space-size=16', BIN, 'check', file];
+    const args = ['-c', 'ulimit -c "$(ulimit -H -c)"; exec "$@"', 'sh', ...command];
+    const result = await new CliProcess(args, { program: 'sh', cwd: folder }).finished;
+    expect(result).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided: .* this heap/), err: '' });
+    expect(readdirSync(folder).filter((name) => name.startsWith('core'))).toEqual([]);
   });
 
   test('the time budget includes the wait for the input', async () => {
