@@ -42,8 +42,9 @@ function describeView({ trace, nowMs, endMs, moveCount, notice, violation }: Pla
 }
 
 const REWOUND_LINKS = readFixtures('links-2-rewound');
+const LINKS = [...readFixtures('links-2'), ...readFixtures('links-2-reset'), ...REWOUND_LINKS];
 
-test.each([...readFixtures('links-2'), ...REWOUND_LINKS])('a link to $name opens as recorded', async (fixture) => {
+test.each(LINKS)('a link to $name opens as recorded', async (fixture) => {
   const { view } = await openPlayer(fixture.fragment);
   expect(describeView(view)).toEqual(fixture.shows);
 });
