@@ -1,8 +1,6 @@
 /** What the monitor knows of one node: its thread, its fields after its last step, and its state machine. */
 
-import type { Worker } from 'node:worker_threads';
 import { makePrintable } from '../../dashboard/terminal/text.ts';
-import type { Location } from '../load/code-error.ts';
 import type { NodeState } from '../protocol.ts';
 import { INITIAL_STATE } from '../search/simulation.ts';
 import { Mailbox } from './mailbox.ts';
@@ -14,8 +12,7 @@ export class LiveNode {
   state: NodeState = INITIAL_STATE;
   /** The log as the thread has reported it, without the entries that a snapshot covers. */
   reportedLog: NodeState['log'] = [];
-  worker: Worker | undefined;
-  cells: Int32Array = new Int32Array(2);
+  threadId: number | undefined;
   /**
    * The actions on a node run one after the other, because a restart has to wait for the end of the previous thread.
    */
@@ -23,9 +20,6 @@ export class LiveNode {
   /** Whether the present thread has run the constructor. */
   hasStarted = false;
   stepCount = 0;
-  /** For how many ticks the present step has been running, and in which loop it was last seen. */
-  busyTickCount = 0;
-  slowLoop: Location | undefined;
   readonly values: Map<string, string> = new Map();
   appliedCount = 0;
 
@@ -64,7 +58,7 @@ export class LiveNode {
   toView(pausedAtMs: number | undefined): LiveNodeView {
     const { id, status, values, appliedCount } = this;
     const { log, ...fields } = this.state;
-    const threadId = status === 'crashed' ? undefined : this.worker?.threadId;
+    const threadId = status === 'crashed' ? undefined : this.threadId;
     const logView = { lastIndex: log.length, terms: this.listTerms() };
     const namedTimer = pausedAtMs === undefined ? undefined : this.#describeLastTimer(pausedAtMs);
     const timerCount = this.mailbox.timers.size;

@@ -1,23 +1,13 @@
 /**
- * The process of a live cluster. It starts and watches the threads, and hands each step that they report to the
- * checker, to the router, which sets its timers and sends its messages, and to the recorder.
+ * Hands each step that a thread reports to the checker, to the router, which sets its timers and sends its messages,
+ * and to the recorder. It also executes the user's faults and requests.
  */
 
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { inspect } from 'node:util';
-import { Worker } from 'node:worker_threads';
 import { NODE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
-import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { discardPath } from '../../storage/fs.ts';
-import { type Build, compile } from '../adapters/compile.ts';
-import { findLanguage, needsAdapter } from '../languages.ts';
-import { OUT_OF_MEMORY_ERROR } from '../load/code-error.ts';
-import type { SourceSnapshot } from '../load/sources.ts';
+import { findLanguage } from '../languages.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
-import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX } from '../run-lab.ts';
 import { Breakpoints } from './breakpoints.ts';
 import { findLeader, LiveNode } from './live-node.ts';
 import type { Step, Task } from './mailbox.ts';
@@ -37,20 +27,33 @@ import { Scheduler } from './scheduler.ts';
 import { StepChecker } from './step-checker.ts';
 import { StepRecorder } from './step-recorder.ts';
 import { Stepper } from './stepper.ts';
-import { CELL, type StepReport, type ThreadConfig, type ThreadOutput } from './thread.ts';
+import type { LoadReport, StepReport } from './thread.ts';
 import { isOfLoad } from './traffic.ts';
 
-const TICK_MS = 100;
-const BUSY_MS_PER_ENTRY = 3;
-/** The limit on all memory of the process. It stops a single step that fills one buffer after another. */
-const MEMORY_BYTES_MAX = 1536 * 2 ** 20;
 /** Further events of a tick are left out, except for a violation. Printed lines may use only half of this number. */
 const EVENTS_PER_TICK_MAX = 100;
 
-export class ThreadMonitor {
+/** Runs the student's nodes, each of which reports one step for its start, and one for each event. */
+export interface Threads {
+  /** Returns the id of the new thread. */
+  start(node: number, onStep: (report: StepReport) => void): number;
+  post(node: number, event: NodeEvent): void;
+  /** Resolves when all reports of the thread have arrived. */
+  stop(node: number): Promise<void>;
+  /** Raises the limits on a step, because a correct log may now have this many entries. */
+  setEntryCount(count: number): void;
+}
+
+interface MonitorListener {
+  /** Called when the user waits for the next output. */
+  onResult(): void;
+  onFailure(error: CodeError): void;
+}
+
+export class Monitor {
   readonly #nodes = NODE_IDS.map((id) => new LiveNode(id));
-  readonly #path: string;
-  readonly #directory: string;
+  readonly #threads: Threads;
+  readonly #listener: MonitorListener;
   readonly #pausesAtViolation: boolean;
   readonly #scheduler: Scheduler;
   readonly #router: Router;
@@ -58,24 +61,20 @@ export class ThreadMonitor {
   readonly #recorder: StepRecorder;
   readonly #breakpoints = new Breakpoints(this.#nodes);
   readonly #stepper: Stepper;
-  #snapshot: SourceSnapshot | undefined;
-  #build: Build | undefined;
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
   #optionalStages: readonly Stage[] = [];
   readonly #events: LiveEvent[] = [];
   readonly #results: ControlResult[] = [];
-  #failure: CodeError | undefined;
-  #isSending = false;
   /**
    * Finishes the steps that were under way at a violation. They wait until the user goes on, or the logs on the screen
    * would contradict the violation's text. It is undefined at all other times.
    */
   #heldSteps: (() => void)[] | undefined;
 
-  constructor({ path, directory, pauseMode }: MonitorConfig) {
-    this.#path = path;
-    this.#directory = directory;
+  constructor({ path, pauseMode }: MonitorConfig, threads: Threads, listener: MonitorListener) {
+    this.#threads = threads;
+    this.#listener = listener;
     this.#pausesAtViolation = pauseMode !== 'never';
 
     const nodes = this.#nodes;
@@ -89,17 +88,16 @@ export class ThreadMonitor {
     this.#stepper = new Stepper({ nodes, scheduler, recorder: this.#recorder, breakpoints: this.#breakpoints });
   }
 
-  async run(): Promise<void> {
-    setInterval(() => this.#tick(), TICK_MS);
-    if (needsAdapter(this.#path)) {
-      const compilation = await compile(this.#path, this.#directory);
-      if ('error' in compilation) return this.#fail(undefined, compilation.error);
-      this.#build = compilation.build;
-    }
-    this.#start(at(this.#nodes, 0));
+  get haveAllStarted(): boolean {
+    return this.#nodes.every(({ stepCount }) => stepCount > 0);
   }
 
-  #receive(input: MonitorInput): void {
+  start({ optionalStages }: Omit<LoadReport, 'snapshot'>): void {
+    this.#optionalStages = optionalStages;
+    for (const node of this.#nodes) this.#start(node);
+  }
+
+  receive(input: MonitorInput): void {
     if (input.kind !== 'load') this.#releaseHeldSteps();
     if (input.kind === 'control') return void this.#control(input.id, input.control);
     if (input.kind === 'links') {
@@ -139,7 +137,7 @@ export class ThreadMonitor {
     } catch (error) {
       this.#results.push({ id, text: getErrorMessage(error), isFailure: true });
     }
-    this.#publishIfReady();
+    this.#listener.onResult();
   }
 
   #submit(node: LiveNode, event: NodeEvent | undefined): void {
@@ -147,12 +145,12 @@ export class ThreadMonitor {
     const { nowMs, isPaused } = this.#scheduler;
     const task = { node: node.id, event, createdAtMs: nowMs, dueMs: nowMs };
     node.mailbox.add(task);
-    if (isPaused) void this.#stepper.handleRequest(task).then(() => this.#publishIfReady());
+    if (isPaused) void this.#stepper.handleRequest(task).then(() => this.#listener.onResult());
     else this.#scheduler.pump();
   }
 
   async #act(action: NodeAction, node: LiveNode): Promise<void> {
-    if (node.worker === undefined && action !== 'restart') return;
+    if (node.threadId === undefined && action !== 'restart') return;
     this.#log(node.id, NODE_ACTION_TEXTS[action], 'action');
     this.#recorder.addAction(node.id, NODE_ACTION_TEXTS[action]);
     if (action === 'freeze' || action === 'thaw') {
@@ -161,11 +159,10 @@ export class ThreadMonitor {
     }
 
     node.mailbox.status = 'crashed';
-    // All reports of the thread have arrived when this promise resolves.
-    await node.worker?.terminate();
+    await this.#threads.stop(node.id);
     // The crash must not overtake a report that is held.
     this.#releaseHeldSteps();
-    node.worker = undefined;
+    node.threadId = undefined;
     for (const { event } of node.mailbox.inbox) this.#recordLostRequest(node.id, event, 'has crashed');
     node.mailbox.clear();
     for (const { mailbox } of this.#nodes) mailbox.dropMessagesFrom(node.id);
@@ -174,58 +171,28 @@ export class ThreadMonitor {
 
   #start(node: LiveNode): void {
     const { id, mailbox } = node;
-    const directory = join(this.#directory, `n${id}`);
-    mkdirSync(directory, { recursive: true });
-
-    const cells = new Int32Array(new SharedArrayBuffer(node.cells.byteLength));
-    cells[CELL.entryCount] = this.#entryCount;
-    const stateFile = join(directory, 'state.jsonl');
-    const isFirst = this.#snapshot === undefined;
-    const snapshot = this.#snapshot ?? { textByPath: new Map(), resolvedPaths: new Map() };
-    const shared = { path: this.#path, isFirst, snapshot, build: this.#build };
-    const worker = new Worker(resolvePackageFile('#workers/lab-node'), {
-      workerData: { ...shared, id, stateFile, cells } satisfies ThreadConfig,
-      resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
+    node.hasStarted = false;
+    node.threadId = this.#threads.start(id, (report) => {
+      if (this.#heldSteps === undefined) this.#finishStep(node, report);
+      else this.#heldSteps.push(() => this.#finishStep(node, report));
     });
-    Object.assign(node, { worker, cells, hasStarted: false, busyTickCount: 0, slowLoop: undefined });
 
     // A thread makes its own first event, from the file that it has persisted.
     const { nowMs } = this.#scheduler;
     const event = { kind: 'start', peers: [], savedState: undefined } as const;
     mailbox.status = 'running';
     mailbox.current = { node: id, event, createdAtMs: nowMs, dueMs: nowMs };
-
-    worker.on('error', (error) => this.#fail(node, explainExit(inspect(error))));
-    worker.on('message', (output: ThreadOutput) => {
-      if ('error' in output) return this.#fail(undefined, output.error);
-      if ('slowLoop' in output) {
-        node.slowLoop = output.slowLoop;
-        return;
-      }
-      if ('snapshot' in output) {
-        this.#snapshot = output.snapshot;
-        this.#optionalStages = output.optionalStages;
-        // Node.js has queued the inputs that arrived before this moment.
-        process.on('message', (input: MonitorInput) => this.#receive(input));
-        return this.#nodes.forEach((each) => this.#start(each));
-      }
-
-      node.busyTickCount = 0;
-      node.slowLoop = undefined;
-      if (this.#heldSteps === undefined) this.#finishStep(node, output);
-      else this.#heldSteps.push(() => this.#finishStep(node, output));
-    });
   }
 
   #countEntry(): void {
     this.#entryCount += 1;
-    for (const { cells } of this.#nodes) Atomics.store(cells, CELL.entryCount, this.#entryCount);
+    this.#threads.setEntryCount(this.#entryCount);
   }
 
   /** Hands an event to its thread, or returns false if the event is lost. */
   #deliver(task: Task): boolean {
     const { event } = task;
-    const { id, state, worker } = at(this.#nodes, task.node - 1);
+    const { id, state } = at(this.#nodes, task.node - 1);
     if (event.kind === 'message' && this.#router.isBlocked(event.from, id)) {
       this.#recorder.addLoss(task);
       return false;
@@ -234,7 +201,7 @@ export class ThreadMonitor {
       this.#recordLostRequest(id, event, 'no longer leads');
       return false;
     }
-    worker?.postMessage(event);
+    this.#threads.post(id, event);
     return true;
   }
 
@@ -253,7 +220,7 @@ export class ThreadMonitor {
 
     const step: Step = { task, atMs: this.#scheduler.nowMs, before, after: node.state, effects: report.effects };
     const routed = this.#router.route(step, this.#entryCount);
-    if ('error' in routed) return this.#fail(undefined, routed.error);
+    if ('error' in routed) return this.#listener.onFailure(routed.error);
 
     const violation = oldViolation === undefined ? this.#checker.violation : undefined;
     this.#recorder.addStep(step, routed.tasks, violation?.property);
@@ -271,45 +238,8 @@ export class ThreadMonitor {
     if (hasRoom || tone === 'bad') this.#events.push({ node, text, tone });
   }
 
-  /**
-   * @param stuckNode a node whose step never ended. A loop in a step that did end may only have been slowed by a busy
-   *   machine.
-   */
-  #fail(stuckNode: LiveNode | undefined, error: CodeError): void {
-    const location = error.kind === 'limit' ? stuckNode?.slowLoop : undefined;
-    this.#failure ??= { ...(location && { location }), ...error };
-    this.#publish();
-  }
-
-  /**
-   * The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not
-   * count.
-   */
-  #tick(): void {
-    if (!process.connected) {
-      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that
-      // hangs.
-      discardPath(this.#directory);
-      process.kill(process.pid, 'SIGKILL');
-    }
-    // A correct step may take longer when the log is long.
-    const { silenceSeconds, silenceError } = this.#build === undefined ? OWN_LIMITS : ADAPTER_LIMITS;
-    const busyMsMax = 1000 * silenceSeconds + BUSY_MS_PER_ENTRY * this.#entryCount;
-    for (const node of this.#nodes) {
-      const isBusy = node.worker !== undefined && Atomics.load(node.cells, CELL.isBusy) === 1;
-      if (isBusy && ++node.busyTickCount * TICK_MS > busyMsMax) this.#fail(node, silenceError);
-    }
-    const slowNode = this.#nodes.find(({ slowLoop }) => slowLoop !== undefined);
-    if (process.memoryUsage.rss() > MEMORY_BYTES_MAX) this.#fail(slowNode, OUT_OF_MEMORY_ERROR);
-    this.#publishIfReady();
-  }
-
-  #publishIfReady(): void {
-    // While the parent is suspended, no further views are queued for it.
-    if (!this.#isSending && this.#nodes.every(({ stepCount }) => stepCount > 0)) this.#publish();
-  }
-
-  #publish(): void {
+  /** Returns the present state, and all that has happened since the previous call. */
+  takeOutput(): Omit<MonitorOutput, 'failure'> {
     const { nowMs: atMs, isPaused } = this.#scheduler;
     const view: LiveView = {
       atMs,
@@ -321,19 +251,12 @@ export class ThreadMonitor {
       optionalStages: this.#optionalStages,
       violation: this.#checker.violation,
     };
-    const output: MonitorOutput = {
+    return {
       view,
       events: this.#events.splice(0),
       traffic: this.#recorder.takeUpdate(),
       results: this.#results.splice(0),
-      failure: this.#failure,
     };
-    this.#isSending = true;
-    // After a failure, the process ends without waiting for the parent, which may be suspended.
-    process.send?.(output, undefined, undefined, () => {
-      this.#isSending = false;
-      if (output.failure !== undefined) process.kill(process.pid, 'SIGKILL');
-    });
   }
 }
 

@@ -1,0 +1,64 @@
+/** The process of a live cluster. It connects the monitor to its threads, and to the parent that shows the cluster. */
+
+import { discardPath } from '../../storage/fs.ts';
+import type { CodeError } from '../protocol.ts';
+import { Monitor } from './monitor.ts';
+import type { MonitorConfig, MonitorInput, MonitorOutput } from './protocol.ts';
+import { ThreadPool } from './thread-pool.ts';
+
+const TICK_MS = 100;
+
+export class MonitorProcess {
+  readonly #directory: string;
+  readonly #threads: ThreadPool;
+  readonly #monitor: Monitor;
+  #failure: CodeError | undefined;
+  #isSending = false;
+
+  constructor(config: MonitorConfig) {
+    const onFailure = (error: CodeError): void => this.#fail(error);
+    this.#directory = config.directory;
+    this.#threads = new ThreadPool(config, onFailure);
+    this.#monitor = new Monitor(config, this.#threads, { onFailure, onResult: () => this.#publishIfReady() });
+  }
+
+  async run(): Promise<void> {
+    setInterval(() => this.#tick(), TICK_MS);
+    await this.#threads.load((report) => {
+      // Node.js has queued the inputs that arrived before this moment.
+      process.on('message', (input: MonitorInput) => this.#monitor.receive(input));
+      this.#monitor.start(report);
+    });
+  }
+
+  #fail(error: CodeError): void {
+    this.#failure ??= error;
+    this.#publish();
+  }
+
+  #tick(): void {
+    if (!process.connected) {
+      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that
+      // hangs.
+      discardPath(this.#directory);
+      process.kill(process.pid, 'SIGKILL');
+    }
+    this.#threads.watch(TICK_MS);
+    this.#publishIfReady();
+  }
+
+  #publishIfReady(): void {
+    // While the parent is suspended, no further views are queued for it.
+    if (!this.#isSending && this.#monitor.haveAllStarted) this.#publish();
+  }
+
+  #publish(): void {
+    const output: MonitorOutput = { ...this.#monitor.takeOutput(), failure: this.#failure };
+    this.#isSending = true;
+    // After a failure, the process ends without waiting for the parent, which may be suspended.
+    process.send?.(output, undefined, undefined, () => {
+      this.#isSending = false;
+      if (output.failure !== undefined) process.kill(process.pid, 'SIGKILL');
+    });
+  }
+}
