@@ -49,6 +49,8 @@ export interface Condition {
   readonly nodeIds: readonly number[];
   /** Set if the condition looks at the trace of past events, which a real cluster does not have. */
   readonly needsTrace?: true | undefined;
+  /** Set if the condition looks at responses to clients or at changes of members, which a student's node lacks. */
+  readonly needsStore?: true | undefined;
 }
 
 /** The state that conditions are checked against. */
@@ -84,7 +86,7 @@ const SAFETY_PROPERTIES: readonly SafetyProperty[] = [
   'Linearizability',
 ];
 
-interface ConditionDefinition extends Pick<Condition, 'needsTrace'> {
+interface ConditionDefinition extends Pick<Condition, 'needsTrace' | 'needsStore'> {
   readonly syntax: string;
   readonly description: string;
   readonly check: Check;
@@ -172,6 +174,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'history',
     description: 'all answers are linearizable',
+    needsStore: true,
     check: ({ getHistoryStatus }) =>
       getHistoryStatus()
         .violation?.lines.map(({ text }) => text)
@@ -235,13 +238,13 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
       return count >= expected ? undefined : `copies ${count}`;
     },
   },
-  defineLeaderCondition(
+  defineMembersCondition(
     '5 voters',
     'the leader has committed a configuration of 5 voters',
     ({ config, configIndex, commit }, count) =>
       config.voters.length === count && config.outgoing.length === 0 && configIndex <= commit,
   ),
-  defineLeaderCondition(
+  defineMembersCondition(
     'joint consensus',
     'the leader uses the configuration C-old,new',
     ({ config }) => config.outgoing.length > 0,
@@ -271,6 +274,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'unknown write committed',
     description: 'a write is committed, although its client got no response',
+    needsStore: true,
     check: ({ requests = [] }) =>
       requests.some(({ status, write }) => status === 'unknown' && write?.outcome === 'committed') ? undefined : 'none',
   },
@@ -350,7 +354,8 @@ function defineNodeCondition(
   return { syntax, description, check };
 }
 
-function defineLeaderCondition(
+/** Defines a condition on the leader's configuration. */
+function defineMembersCondition(
   syntax: string,
   description: string,
   predicate: (raft: RaftState, argument: number) => boolean,
@@ -359,6 +364,7 @@ function defineLeaderCondition(
   return {
     syntax,
     description,
+    needsStore: true,
     check: (context, argument) =>
       context.view.leader === 0 ? 'no leader' : check(context, context.view.leader, argument, 0),
   };
@@ -433,13 +439,14 @@ function defineRequestStatusCondition(syntax: RequestStatus, description: string
   return {
     syntax,
     description,
+    needsStore: true,
     check: ({ requests }) =>
       requests?.at(-1)?.status === syntax ? undefined : (requests?.at(-1)?.status ?? 'no request'),
   };
 }
 
 /** The syntax and description of every condition. */
-export const CONDITIONS: readonly Pick<ConditionDefinition, 'syntax' | 'description' | 'needsTrace'>[] = [
+export const CONDITIONS: readonly Omit<ConditionDefinition, 'check' | 'findEvidence'>[] = [
   ...DEFINITIONS,
   { syntax: 'x = 1', description: 'the leader has this value; add "on n1" to check n1' },
   { syntax: 'not leader n1', description: 'the condition after "not" does not hold' },
@@ -462,7 +469,7 @@ export function parseCondition(text: string): Condition | undefined {
     .join(' ')
     .replace(/^leader (?=\d)/, 'leader n');
   const definition = DEFINITIONS.find(
-    ({ syntax }) => syntax.replaceAll(NUMBER_PATTERN, '1') === normalizedText.replaceAll(NUMBER_PATTERN, '1'),
+    (each) => each.syntax.replaceAll(NUMBER_PATTERN, '1') === normalizedText.replaceAll(NUMBER_PATTERN, '1'),
   );
   if (definition === undefined) return undefined;
 
@@ -479,7 +486,8 @@ export function parseCondition(text: string): Condition | undefined {
     definition.findEvidence,
   );
   const nodeIds = Array.from(normalizedText.matchAll(/\bn(\d+)/g), ([, id]) => Number(id));
-  return { ...condition, syntax: definition.syntax, nodeIds, needsTrace: definition.needsTrace };
+  const { syntax, needsTrace, needsStore } = definition;
+  return { ...condition, syntax, nodeIds, needsTrace, needsStore };
 }
 
 function createCondition(

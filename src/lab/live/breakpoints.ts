@@ -2,7 +2,7 @@
 
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { majority } from '../../raft/quorum.ts';
-import type { Condition } from '../../script/conditions.ts';
+import { type Condition, CONDITIONS } from '../../script/conditions.ts';
 import {
   createTrackedWrite,
   type ObservedNode,
@@ -14,50 +14,22 @@ import { findLeader, type LiveNode } from './live-node.ts';
 import type { Step } from './mailbox.ts';
 import { NODE_IDS } from './protocol.ts';
 
-/** A refusal has room for these conditions. */
-const LISTED_CONDITIONS = [
-  'leader',
-  'leader n1',
-  'no leader',
-  'candidate',
-  'follower n1',
-  'term 4',
-  'split vote',
-  'committed 9',
-  'copies 3',
-  'write committed',
-  'lost',
-  'equal',
-  'x = 1',
-];
-
-/** The conditions that need no responses to clients, no changes of members, and no trace. */
-export const LAB_CONDITIONS: ReadonlySet<string> = new Set([
-  ...LISTED_CONDITIONS,
-  'two leaders',
-  'two candidates in one term',
-  'leader n1 in term 4',
-  'candidate n1',
-  'n1 in term 4',
-  'n2 voted for n1',
-  'n1 committed 2',
-  'n1 applied 2',
-  'snapshot on n3',
-  'n1 crashed',
-  'n3 has entry 2 of term 4',
-  'n3 lacks entry 2 of term 4',
-  '3 copies of entry 2 of term 4',
-  'any write lost',
-]);
-
+/** A refusal has room to list the conditions that are no longer than this. */
+const LISTED_CHARACTERS_MAX = 11;
 /** Conditions can refer to this many of the user's latest writes. */
 const WRITES_MAX = 32;
 /** A new write is looked for among this many entries at the end of each log. */
 const TAIL_ENTRIES = 64;
 
-export function checkIsObservable({ syntax }: Condition): void {
-  if (LAB_CONDITIONS.has(syntax)) return;
-  throw new Error(`the lab cannot observe that. It takes: ${LISTED_CONDITIONS.join(', ')}, and more (see its guide)`);
+export function isObservable({ needsTrace, needsStore }: Pick<Condition, 'needsTrace' | 'needsStore'>): boolean {
+  return needsTrace !== true && needsStore !== true;
+}
+
+export function checkIsObservable(condition: Condition): void {
+  if (isObservable(condition)) return;
+  const syntaxes = CONDITIONS.filter(isObservable).map(({ syntax }) => syntax);
+  const examples = syntaxes.filter((syntax) => syntax.length <= LISTED_CHARACTERS_MAX).join(', ');
+  throw new Error(`the lab cannot observe that. It takes: ${examples}, and more (see its guide)`);
 }
 
 export class Breakpoints {

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
-import { LAB_CONDITIONS } from '../../../src/lab/live/breakpoints.ts';
+import { isObservable } from '../../../src/lab/live/breakpoints.ts';
 import { RECORDS_MAX } from '../../../src/lab/live/protocol.ts';
 import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
 import { CONDITIONS } from '../../../src/script/conditions.ts';
@@ -194,10 +194,20 @@ describe('run until', () => {
 
   test('takes each condition of the demo, or refuses it with a list that fits the screen', async () => {
     const lab = await SteppedLab.startEdited([]);
-    const syntaxes = CONDITIONS.map(({ syntax }) => syntax).filter((syntax) => !syntax.startsWith('not '));
-    expect(syntaxes).toEqual(expect.arrayContaining([...LAB_CONDITIONS]));
-    for (const syntax of syntaxes) {
-      const expected = LAB_CONDITIONS.has(syntax) ? /^now |^no step|has passed, and it found/ : /It takes: leader, /;
+    expect(
+      CONDITIONS.filter((each) => !isObservable(each) && each.needsTrace !== true).map(({ syntax }) => syntax),
+    ).toEqual([
+      'history',
+      '5 voters',
+      'joint consensus',
+      'unknown write committed',
+      'ok',
+      'refused',
+      'unknown',
+      'waiting',
+    ]);
+    for (const { syntax, ...needs } of CONDITIONS) {
+      const expected = isObservable(needs) ? /^now |^no step|has passed, and it found/ : /It takes: leader, /;
       expect(await lab.run(`run until ${syntax} within 1ms`)).toMatch(expected);
     }
     expect(await lab.draw(SMALL_TERMINAL, ':run until not joint consensus\r')).toMatch(/copies 3[^]*x = 1/);
