@@ -5,16 +5,21 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
 import type { EngineStats } from '../../cluster/view.ts';
 import { formatBytes } from '../../lib/units.ts';
-import type { InspectedStatus } from '../state/dashboard-state.ts';
+import type { DetailRow as Row, InspectedNode, InspectedStatus } from '../state/dashboard-state.ts';
 import { adaptRemedy } from '../state/event-text.ts';
 import type { Size } from '../terminal/layout.ts';
-import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap, wrapPath } from '../terminal/text.ts';
+import { alignLeft, clip, drawBar, formatNode, makePrintable, measureWidth, wrap, wrapPath } from '../terminal/text.ts';
 import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_WIDTH = 13;
+const STUDENT_NAME_WIDTH_MAX = 22;
+const LINES_PER_VALUE_MAX = 3;
+const THREE_COLUMNS_WIDTH_MIN = 110;
 
-/** A heading, or a name with its value. */
-type Row = string | readonly [name: string, value: string | number];
+interface Column {
+  readonly rows: readonly Row[];
+  readonly nameWidth: number;
+}
 
 /**
  * Shows the details of a node. For a node that is not up, it shows only the persistent state that the node last
@@ -37,19 +42,20 @@ export function Details({ dashboard: { inspectedNode, summary }, ...size }: Fixe
 
   const directoryLines = directory === undefined ? [] : wrapPath(`Data directory: ${directory}`, size.width - 4);
 
-  const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
-  const listSize = {
-    width: Math.floor((size.width - 4) / lists.length),
-    height: size.height - 2 - warnings.length - directoryLines.length,
-  };
+  const height = size.height - 2 - warnings.length - directoryLines.length;
+  const lists =
+    status === undefined
+      ? arrangeStudentColumns(inspectedNode, { width: size.width, height })
+      : arrangeColumns(status, isUp(inspectedNode), size.width).map((rows) => ({ rows, nameWidth: NAME_WIDTH }));
+  const listSize = { width: Math.floor((size.width - 4) / lists.length), height };
 
   return (
     <Panel title={title} note={<Muted>Esc close</Muted>} tone="action" {...size}>
       <Lines lines={warnings} tone="warning" />
       <Lines lines={directoryLines} tone="plain" />
       <Box>
-        {lists.map((rows, column) => (
-          <List key={column} rows={rows} {...listSize} />
+        {lists.map((list, column) => (
+          <List key={column} {...list} {...listSize} />
         ))}
       </Box>
     </Panel>
@@ -61,10 +67,38 @@ function arrangeColumns(status: InspectedStatus, isNodeUp: boolean, width: numbe
   const storage = listStorage(status);
   if (status.local === undefined) return [raft, storage];
   const entries = listEntries(status.local);
-  return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
+  return width >= THREE_COLUMNS_WIDTH_MIN ? [raft, storage, entries] : [raft, [...storage, ...entries]];
 }
 
-function List({ rows, width, height }: Size & { readonly rows: readonly Row[] }): ReactNode {
+/** A student chooses the names and values, so the names get the room that they need, and long values wrap. */
+function arrangeStudentColumns({ lists }: InspectedNode, { width, height }: Size): readonly Column[] {
+  if (lists === undefined) return [];
+  const names = lists.flat().map((row) => (typeof row === 'string' ? '' : row[0]));
+  const nameWidth = Math.min(STUDENT_NAME_WIDTH_MAX, 2 + Math.max(...names.map(measureWidth)));
+
+  const arrange = (columnCount: number): readonly Row[] => {
+    const valueWidth = Math.floor((width - 4) / columnCount) - nameWidth - 1;
+    const [fields = [], rest = []] = lists.map((rows) => rows.flatMap((row) => wrapRow(row, nameWidth, valueWidth)));
+    const moreFields = fields.length > height ? ['More fields', ...fields.slice(height)] : [];
+    return [...Array.from({ length: height }, (_, i) => fields[i] ?? ''), ...rest, ...moreFields];
+  };
+  const columnCount = width >= THREE_COLUMNS_WIDTH_MIN && arrange(2).length > 2 * height ? 3 : 2;
+  const rows = arrange(columnCount);
+  return Array.from({ length: columnCount }, (_, i) => ({
+    rows: rows.slice(i * height, i === columnCount - 1 ? undefined : (i + 1) * height),
+    nameWidth,
+  }));
+}
+
+/** A name that is too long loses its beginning, because the names within one object differ at their ends. */
+function wrapRow(row: Row, nameWidth: number, valueWidth: number): readonly Row[] {
+  if (typeof row === 'string') return [row];
+  const [name, value] = row;
+  const shortName = name.length > nameWidth - 2 ? `…${name.slice(3 - nameWidth)}` : name;
+  return wrap(String(value), valueWidth, LINES_PER_VALUE_MAX).map((line, i) => [i === 0 ? shortName : '', line]);
+}
+
+function List({ rows, nameWidth, width, height }: Size & Column): ReactNode {
   const shownRows = rows.length > height ? [...rows.slice(0, height - 1), '⋯'] : rows;
   return (
     <Box flexDirection="column" width={width}>
@@ -75,8 +109,8 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
           </Span>
         ) : (
           <Box key={position}>
-            <Muted> {alignLeft(row[0], NAME_WIDTH - 1)}</Muted>
-            <Span>{clip(String(row[1]), width - NAME_WIDTH - 1)}</Span>
+            <Muted> {alignLeft(row[0], nameWidth - 1)}</Muted>
+            <Span>{clip(String(row[1]), width - nameWidth - 1)}</Span>
           </Box>
         ),
       )}

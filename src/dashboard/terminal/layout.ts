@@ -22,10 +22,11 @@ const CARD_WIDTH_MIN = 22;
 const LOWER_PANEL_ROWS_PREFERRED = 10;
 /** The messages need this many rows below the cards, which is enough for an election. */
 const MESSAGE_ROWS_BELOW_CARDS = 14;
-/** The logs matter more than the cards, so the messages leave more room to them. */
-const MESSAGE_ROWS_BELOW_LOGS = 11;
-/** In a pause, the logs and the timers matter even more than old messages, and only the latest step has to fit. */
-const MESSAGE_ROWS_IN_PAUSE = 8;
+/**
+ * The logs matter more than the cards, so the messages leave more room to them. In a pause, the logs and the timers
+ * matter even more than old messages, and only the latest step has to fit. But an exception is explained by its steps.
+ */
+const MESSAGE_ROWS_BELOW_LOGS = { running: 11, paused: 8, atException: 14 } as const;
 
 export interface Layout {
   /**
@@ -74,9 +75,13 @@ export function planLayout({ width, height, steadyHeight }: Body, nodeCount: num
 }
 
 /** Plans the nodes, with the messages below them. */
-export function planMessageLayout({ width, height, steadyHeight }: Body, nodeCount: number, isPaused: boolean): Layout {
+export function planMessageLayout(
+  { width, height, steadyHeight }: Body,
+  nodeCount: number,
+  situation: keyof typeof MESSAGE_ROWS_BELOW_LOGS,
+): Layout {
   const logRows = PANEL_CHROME_ROWS + nodeCount;
-  const hasLogs = steadyHeight - logRows >= (isPaused ? MESSAGE_ROWS_IN_PAUSE : MESSAGE_ROWS_BELOW_LOGS);
+  const hasLogs = steadyHeight - logRows >= MESSAGE_ROWS_BELOW_LOGS[situation];
   const hasCards = canFitCards(width, nodeCount) && steadyHeight - logRows - CARD_ROWS >= MESSAGE_ROWS_BELOW_CARDS;
   const lowerPanelHeight = height - (hasLogs ? logRows : 0) - (hasCards ? CARD_ROWS : 0);
   return { hasCards, hasLogs, logGap: 0, lowerPanelHeight, hasChart: false };

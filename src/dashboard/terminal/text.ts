@@ -171,10 +171,13 @@ export function drawBar(fraction: number, width = 6): string {
   return ('█'.repeat(Math.floor(eighths / 8)) + '▏▎▍▌▋▊▉'.charAt((eighths % 8) - 1)).padEnd(width, '░');
 }
 
-/** Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. */
-export function wrap(text: string, width: number, linesMax: number = Infinity): readonly string[] {
+/**
+ * Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. A text that is given in parts
+ * is broken only between them.
+ */
+export function wrap(text: string | readonly string[], width: number, linesMax: number = Infinity): readonly string[] {
   const lines: string[] = [];
-  for (const word of text.split(' ')) {
+  for (const word of typeof text === 'string' ? text.split(' ') : text) {
     const last = lines.at(-1);
     if (last === undefined || (lines.length < linesMax && measureWidth(`${last} ${word}`) > width)) lines.push(word);
     else lines[lines.length - 1] = `${last} ${word}`;

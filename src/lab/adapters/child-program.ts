@@ -7,7 +7,7 @@
  * as a whole, so that the lab need not parse messages and saved states, which are most of the bytes.
  *
  * ```text
- * settings  IS_MUTED  CPU_MS_MAX                           holds for the later requests, and gets no reply
+ * settings  IS_MUTED  CPU_MS_MAX  READS_ALL_FIELDS         holds for the later requests, and gets no reply
  * start     INSTANCE  RANDOM  ID     {"peers", "saved"}    replaces the instance
  * timer     INSTANCE  RANDOM  0      NAME
  * message   INSTANCE  RANDOM  FROM   MESSAGE
@@ -25,6 +25,7 @@
  * started   {"optionalStages", "cpuMs"}      after start, with the CPU time of the whole process
  * fields    {"role", "currentTerm", …}       if one of the fields that the lab reads has changed
  * log       KEPT_COUNT  [{"term", "command"}, …]     if the log has changed: the entries after the unchanged ones
+ * allFields [[NAME, VALUE], …]               if the settings ask for them; see live/field-reader.ts
  * error     {"kind", "trace", …}             see ErrorReport
  * ```
  */
@@ -52,6 +53,8 @@ interface ChildOptions {
   onSpawn?(pid: number): void;
   /** Receives the CPU time that an adapter has used so far, whenever it has started a node. */
   onCpuTime?(cpuMs: number): void;
+  /** Receives all fields of the node during each event. Without this option, the adapter does not read them. */
+  onAllFields?(json: string): void;
 }
 
 interface Instance {
@@ -96,7 +99,8 @@ export class ChildProgram implements StudentProgram {
     const { isMuted } = this.#sandbox;
     const request = `${event.kind}\t${instanceId}\t${randomValue}\t${this.#formatArguments(node, event)}`;
     const cpuMsMax = Math.min(limitFactor * EVENT_CPU_MS_MAX, RAISED_CPU_MS_MAX);
-    const reply = adapter.exchange(`settings\t${isMuted}\t${cpuMsMax}`, request);
+    const readsAllFields = 'onAllFields' in this.#options;
+    const reply = adapter.exchange(`settings\t${isMuted}\t${cpuMsMax}\t${readsAllFields}`, request);
     if (reply === undefined) return { kind: 'error', effects: [], error: this.#explainExit(adapter) };
 
     if (!isMuted) for (const line of adapter.takeOutput().match(/.+/g) ?? []) this.#sandbox.print([line]);
@@ -203,6 +207,8 @@ export class ChildProgram implements StudentProgram {
         instance.optionalStages = optionalStages;
         return this.#options.onCpuTime?.(cpuMs);
       }
+      case 'allFields':
+        return this.#options.onAllFields?.(first);
       case 'fields':
         return void Object.assign(studentNode, JSON.parse(first));
       case 'log':

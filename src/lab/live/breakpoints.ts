@@ -12,7 +12,6 @@ import {
 } from '../../script/write-outcome.ts';
 import { findLeader, type LiveNode } from './live-node.ts';
 import type { Step } from './mailbox.ts';
-import { NODE_IDS } from './protocol.ts';
 
 /** A refusal has room to list the conditions that are no longer than this. */
 const LISTED_CHARACTERS_MAX = 11;
@@ -90,7 +89,7 @@ function observeNode(node: LiveNode): ObservedNode {
     applied: findLastApplied(node),
     first: (snapshot?.index ?? 0) + 1,
     last: { index: log.length, term: log.at(-1)?.term ?? 0 },
-    config: { voters: NODE_IDS, outgoing: [] },
+    config: { voters: [node.id, ...node.peers], outgoing: [] },
     configIndex: 0,
   };
   const tailStart = Math.max(0, log.length - TAIL_ENTRIES);

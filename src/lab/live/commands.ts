@@ -20,7 +20,7 @@ import type { Control, LiveNodeView } from './protocol.ts';
 const APPEND_MS_MAX = 2000;
 
 export const LAB_CONTROLS: Controls = {
-  unavailableKeys: ['Enter', 'm', 't'],
+  unavailableKeys: ['m', 't'],
   commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
   commandNames: [
     ...'crash restart freeze thaw isolate rejoin partition heal cut slow lossy'.split(' '),

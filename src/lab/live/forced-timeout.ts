@@ -27,13 +27,19 @@ export async function forceTimeout(node: LiveNode, scheduler: Scheduler, recorde
   if (last === undefined) throw new Error(`n${id} has no running timer`);
   const name = getTimerName(last);
   const count = steps.filter((step) => getTimerName(step) === name).length;
-  return `forced timer "${formatName(name)}"${count === 1 ? '' : ` ${count} times`}: ${describeResult(id, last)}`;
+  const result = node.status === 'crashed' ? `n${id} is down` : describeResult(id, last);
+  return `forced timer "${formatName(name)}"${count === 1 ? '' : ` ${count} times`}: ${result}`;
 }
 
-async function fireTimers({ mailbox }: LiveNode, scheduler: Scheduler): Promise<readonly Step[]> {
+/** A leader's heartbeats would go on for ever, so each of its timers fires only once. */
+async function fireTimers({ mailbox, state }: LiveNode, scheduler: Scheduler): Promise<readonly Step[]> {
+  const isLeader = state.role === 'leader';
+  const leaderTimers = [...mailbox.timers].toSorted(([, a], [, b]) => a.dueMs - b.dueMs).map(([name]) => name);
   const steps: Step[] = [];
   while (steps.length < TICKS_MAX && mailbox.status === 'running' && mailbox.current === undefined) {
-    const timer = mailbox.findNextTimer();
+    const name = leaderTimers[steps.length];
+    const leaderTimer = name === undefined ? undefined : mailbox.timers.get(name);
+    const timer = isLeader ? leaderTimer : mailbox.findNextTimer();
     if (timer === undefined) break;
     const skippedMs = Math.max(0, timer.dueMs - scheduler.nowMs);
     for (const each of mailbox.timers.values()) each.dueMs -= skippedMs;
@@ -45,7 +51,7 @@ async function fireTimers({ mailbox }: LiveNode, scheduler: Scheduler): Promise<
     steps.push(step);
     const { before, after } = step;
     const hasChanged = after.role !== before.role || after.currentTerm > before.currentTerm;
-    if (hasChanged || findBroadcast(step) !== undefined) break;
+    if (hasChanged || (!isLeader && findBroadcast(step) !== undefined)) break;
   }
   return steps;
 }
@@ -53,7 +59,7 @@ async function fireTimers({ mailbox }: LiveNode, scheduler: Scheduler): Promise<
 function describeResult(id: number, step: Step): string {
   const { role, currentTerm } = step.after;
   if (hasCampaigned(step)) return `n${id} is a ${role} in term ${currentTerm}`;
-  const type = findBroadcast(step);
+  const type = role === 'leader' ? undefined : findBroadcast(step);
   const outcome =
     type === undefined ? 'no election began' : `n${id} sent ${formatName(type)}, but no election has begun yet`;
   return `${outcome}. n${id} is a ${role} in term ${currentTerm}`;

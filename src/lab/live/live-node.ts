@@ -1,17 +1,21 @@
 /** What the monitor knows of one node: its thread, its fields after its last step, and its state machine. */
 
 import { makePrintable } from '../../dashboard/terminal/text.ts';
-import type { NodeState } from '../protocol.ts';
+import type { CodeError, NodeState } from '../protocol.ts';
 import { INITIAL_STATE } from '../search/simulation.ts';
-import { Mailbox } from './mailbox.ts';
+import { Mailbox, type Memory } from './mailbox.ts';
 import type { LiveNodeView } from './protocol.ts';
 
 export class LiveNode {
   readonly id: number;
+  readonly peers: readonly number[];
   readonly mailbox: Mailbox = new Mailbox();
   state: NodeState = INITIAL_STATE;
   /** The log as the thread has reported it, without the entries that a snapshot covers. */
   reportedLog: NodeState['log'] = [];
+  memory: Memory = { fieldsJson: '[]', savedJson: undefined };
+  /** The exception that has ended the node's thread. A restart clears it. */
+  exception: CodeError | undefined;
   threadId: number | undefined;
   /**
    * The actions on a node run one after the other, because a restart has to wait for the end of the previous thread.
@@ -23,8 +27,9 @@ export class LiveNode {
   readonly values: Map<string, string> = new Map();
   appliedCount = 0;
 
-  constructor(id: number) {
+  constructor(id: number, nodeIds: readonly number[]) {
     this.id = id;
+    this.peers = nodeIds.filter((peer) => peer !== id);
   }
 
   /** Applies a command such as `x=3` to the node's state machine. */
@@ -62,7 +67,8 @@ export class LiveNode {
     const logView = { lastIndex: log.length, terms: this.listTerms() };
     const namedTimer = pausedAtMs === undefined ? undefined : this.#describeLastTimer(pausedAtMs);
     const timerCount = this.mailbox.timers.size;
-    return { ...fields, ...logView, id, status, threadId, values, appliedCount, timerCount, namedTimer };
+    const hasThrown = this.exception !== undefined;
+    return { ...fields, ...logView, hasThrown, id, status, threadId, values, appliedCount, timerCount, namedTimer };
   }
 
   #describeLastTimer(nowMs: number): LiveNodeView['namedTimer'] {

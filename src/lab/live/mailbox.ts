@@ -22,12 +22,20 @@ export interface Task {
   isForced?: boolean;
 }
 
+/** What is shown of a node, but not checked: all its fields, and its disk. Both are parsed only if they are shown. */
+export interface Memory {
+  readonly fieldsJson: string;
+  readonly savedJson: string | undefined;
+}
+
 /** An event that a node has handled. */
 export interface Step {
   readonly task: Task;
   readonly atMs: number;
   readonly before: NodeState;
   readonly after: NodeState;
+  readonly memoryBefore: Memory;
+  readonly memoryAfter: Memory;
   readonly effects: readonly Effect[];
 }
 

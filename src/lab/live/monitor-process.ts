@@ -9,25 +9,27 @@ import { ThreadPool } from './thread-pool.ts';
 const TICK_MS = 100;
 
 export class MonitorProcess {
-  readonly #directory: string;
+  readonly #config: MonitorConfig;
   readonly #threads: ThreadPool;
-  readonly #monitor: Monitor;
+  #monitor: Monitor | undefined;
   #failure: CodeError | undefined;
   #isSending = false;
 
   constructor(config: MonitorConfig) {
-    const onFailure = (error: CodeError): void => this.#fail(error);
-    this.#directory = config.directory;
-    this.#threads = new ThreadPool(config, onFailure);
-    this.#monitor = new Monitor(config, this.#threads, { onFailure, onResult: () => this.#publishIfReady() });
+    this.#config = config;
+    this.#threads = new ThreadPool(config, (error) => this.#fail(error));
   }
 
   async run(): Promise<void> {
     setInterval(() => this.#tick(), TICK_MS);
     await this.#threads.load((report) => {
+      const monitor = new Monitor({ ...this.#config, ...report }, this.#threads, {
+        onFailure: (error) => this.#fail(error),
+        onResult: () => this.#publishIfReady(),
+      });
+      this.#monitor = monitor;
       // Node.js has queued the inputs that arrived before this moment.
-      process.on('message', (input: MonitorInput) => this.#monitor.receive(input));
-      this.#monitor.start(report);
+      process.on('message', (input: MonitorInput) => monitor.receive(input));
     });
   }
 
@@ -40,7 +42,7 @@ export class MonitorProcess {
     if (!process.connected) {
       // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that
       // hangs.
-      discardPath(this.#directory);
+      discardPath(this.#config.directory);
       process.kill(process.pid, 'SIGKILL');
     }
     this.#threads.watch(TICK_MS);
@@ -49,11 +51,11 @@ export class MonitorProcess {
 
   #publishIfReady(): void {
     // While the parent is suspended, no further views are queued for it.
-    if (!this.#isSending && this.#monitor.haveAllStarted) this.#publish();
+    if (!this.#isSending && this.#monitor?.haveAllStarted === true) this.#publish();
   }
 
   #publish(): void {
-    const output: MonitorOutput = { ...this.#monitor.takeOutput(), failure: this.#failure };
+    const output: MonitorOutput = { update: this.#monitor?.takeUpdate(), failure: this.#failure };
     this.#isSending = true;
     // After a failure, the process ends without waiting for the parent, which may be suspended.
     process.send?.(output, undefined, undefined, () => {

@@ -4,33 +4,39 @@
  */
 
 import { NODE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
+import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { findLanguage } from '../languages.ts';
+import { findLanguage, type Language } from '../languages.ts';
+import { explainRecursion } from '../load/code-error.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
 import { Breakpoints } from './breakpoints.ts';
+import { HealthWatch } from './health-watch.ts';
 import { findLeader, LiveNode } from './live-node.ts';
 import type { Step, Task } from './mailbox.ts';
+import { inspectNode } from './node-details.ts';
+import type { StepReport } from './node-runner.ts';
 import type {
   Control,
   ControlResult,
+  Inspection,
   LiveEvent,
   LiveView,
   MonitorConfig,
   MonitorInput,
-  MonitorOutput,
+  MonitorUpdate,
   NodeAction,
 } from './protocol.ts';
-import { NODE_IDS } from './protocol.ts';
 import { Router } from './router.ts';
 import { Scheduler } from './scheduler.ts';
 import { StepChecker } from './step-checker.ts';
 import { StepRecorder } from './step-recorder.ts';
+import { describeException, describePlace } from './step-text.ts';
 import { Stepper } from './stepper.ts';
-import type { LoadReport, StepReport } from './thread.ts';
+import type { LoadReport } from './thread.ts';
 import { isOfLoad } from './traffic.ts';
 
-/** Further events of a tick are left out, except for a violation. Printed lines may use only half of this number. */
+/** Further events of a tick are left out, except for an alarm. Printed lines may use only half of this number. */
 const EVENTS_PER_TICK_MAX = 100;
 
 /** Runs the student's nodes, each of which reports one step for its start, and one for each event. */
@@ -51,57 +57,71 @@ interface MonitorListener {
 }
 
 export class Monitor {
-  readonly #nodes = NODE_IDS.map((id) => new LiveNode(id));
+  readonly #nodes: readonly LiveNode[];
+  readonly #language: Language | undefined;
   readonly #threads: Threads;
   readonly #listener: MonitorListener;
-  readonly #pausesAtViolation: boolean;
+  readonly #pausesAtAlarm: boolean;
   readonly #scheduler: Scheduler;
   readonly #router: Router;
   readonly #checker: StepChecker;
   readonly #recorder: StepRecorder;
-  readonly #breakpoints = new Breakpoints(this.#nodes);
+  readonly #breakpoints: Breakpoints;
+  readonly #healthWatch: HealthWatch;
   readonly #stepper: Stepper;
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
-  #optionalStages: readonly Stage[] = [];
+  readonly #optionalStages: readonly Stage[];
+  #hasFaultyLinks = false;
+  #exception: CodeError | undefined;
+  #alarmCount = 0;
+  #inspectedId = 0;
   readonly #events: LiveEvent[] = [];
   readonly #results: ControlResult[] = [];
   /**
-   * Finishes the steps that were under way at a violation. They wait until the user goes on, or the logs on the screen
-   * would contradict the violation's text. It is undefined at all other times.
+   * Finishes the steps that were under way at an alarm. They wait until the user goes on, or the logs on the screen
+   * would contradict its text. It is undefined at all other times.
    */
   #heldSteps: (() => void)[] | undefined;
 
-  constructor({ path, pauseMode }: MonitorConfig, threads: Threads, listener: MonitorListener) {
+  /** Starts the nodes. */
+  constructor(
+    { path, pauseMode, nodeIds, optionalStages, routine }: MonitorConfig & Omit<LoadReport, 'snapshot'>,
+    threads: Threads,
+    listener: MonitorListener,
+  ) {
     this.#threads = threads;
     this.#listener = listener;
-    this.#pausesAtViolation = pauseMode !== 'never';
+    this.#pausesAtAlarm = pauseMode !== 'never';
+    this.#optionalStages = optionalStages;
 
-    const nodes = this.#nodes;
+    const nodes = nodeIds.map((id) => new LiveNode(id, nodeIds));
     const language = findLanguage(path);
+    this.#nodes = nodes;
+    this.#language = language;
+    this.#breakpoints = new Breakpoints(nodes);
+    this.#healthWatch = new HealthWatch(nodes);
     const mailboxes = nodes.map(({ mailbox }) => mailbox);
     const scheduler = new Scheduler(mailboxes, (task) => this.#deliver(task), pauseMode === 'atStart');
     this.#scheduler = scheduler;
     this.#router = new Router(mailboxes);
     this.#checker = new StepChecker(nodes, language, (node, text, tone) => this.#log(node, text, tone));
-    this.#recorder = new StepRecorder(nodes, scheduler, language);
+    this.#recorder = new StepRecorder(nodes, scheduler, language, routine);
     this.#stepper = new Stepper({ nodes, scheduler, recorder: this.#recorder, breakpoints: this.#breakpoints });
+    for (const node of nodes) this.#start(node);
   }
 
   get haveAllStarted(): boolean {
     return this.#nodes.every(({ stepCount }) => stepCount > 0);
   }
 
-  start({ optionalStages }: Omit<LoadReport, 'snapshot'>): void {
-    this.#optionalStages = optionalStages;
-    for (const node of this.#nodes) this.#start(node);
-  }
-
   receive(input: MonitorInput): void {
-    if (input.kind !== 'load') this.#releaseHeldSteps();
     if (input.kind === 'control') return void this.#control(input.id, input.control);
+    if (input.kind !== 'load') this.#releaseHeldSteps();
     if (input.kind === 'links') {
       this.#recorder.addAction(input.node, input.text);
+      this.#healthWatch.forgetElections();
+      this.#hasFaultyLinks = input.faultyLinks.length > 0;
       return this.#router.setLinks(input.faultyLinks);
     }
 
@@ -131,9 +151,13 @@ export class Monitor {
     for (const finish of heldSteps) finish();
   }
 
-  async #control(id: number, control: Control): Promise<void> {
+  async #control(id: number, control: Control | Inspection): Promise<void> {
+    if (control.kind === 'inspect') this.#inspectedId = control.node;
+    else this.#releaseHeldSteps();
+    if (control.kind === 'timeout') this.#healthWatch.forgetElections();
     try {
-      this.#results.push({ id, text: await this.#stepper.control(control), isFailure: false });
+      const text = control.kind === 'inspect' ? '' : await this.#stepper.control(control);
+      this.#results.push({ id, text, isFailure: false });
     } catch (error) {
       this.#results.push({ id, text: getErrorMessage(error), isFailure: true });
     }
@@ -153,6 +177,7 @@ export class Monitor {
     if (node.threadId === undefined && action !== 'restart') return;
     this.#log(node.id, NODE_ACTION_TEXTS[action], 'action');
     this.#recorder.addAction(node.id, NODE_ACTION_TEXTS[action]);
+    this.#healthWatch.forgetElections();
     if (action === 'freeze' || action === 'thaw') {
       node.mailbox.status = action === 'freeze' ? 'frozen' : 'running';
       return this.#scheduler.pump();
@@ -162,18 +187,25 @@ export class Monitor {
     await this.#threads.stop(node.id);
     // The crash must not overtake a report that is held.
     this.#releaseHeldSteps();
-    node.threadId = undefined;
-    for (const { event } of node.mailbox.inbox) this.#recordLostRequest(node.id, event, 'has crashed');
-    node.mailbox.clear();
+    this.#takeDown(node);
     for (const { mailbox } of this.#nodes) mailbox.dropMessagesFrom(node.id);
     if (action === 'restart') this.#start(node);
+  }
+
+  #takeDown(node: LiveNode): void {
+    node.threadId = undefined;
+    node.mailbox.status = 'crashed';
+    for (const { event } of node.mailbox.inbox) this.#recordLostRequest(node.id, event, 'has crashed');
+    node.mailbox.clear();
   }
 
   #start(node: LiveNode): void {
     const { id, mailbox } = node;
     node.hasStarted = false;
+    node.exception = undefined;
     node.threadId = this.#threads.start(id, (report) => {
-      if (this.#heldSteps === undefined) this.#finishStep(node, report);
+      // Nothing is shown before all nodes have started, so the user could never release a first step.
+      if (this.#heldSteps === undefined || node.stepCount === 0) this.#finishStep(node, report);
       else this.#heldSteps.push(() => this.#finishStep(node, report));
     });
 
@@ -211,26 +243,57 @@ export class Monitor {
 
   #finishStep(node: LiveNode, report: StepReport): void {
     const task = defined(node.mailbox.current, 'the event of a step');
-    const { state: before } = node;
+    const { state: before, memory: memoryBefore } = node;
+    const { effects, error, fieldsJson = memoryBefore.fieldsJson, savedJson = memoryBefore.savedJson } = report;
+    node.memory = { fieldsJson, savedJson };
+    const atMs = this.#scheduler.nowMs;
+    const unchecked = { task, atMs, before, after: before, memoryBefore, memoryAfter: node.memory, effects };
+    if (error !== undefined) return this.#finishFailedStep(node, unchecked, error);
+
     const oldViolation = this.#checker.violation;
     this.#checker.check(node, task.event.kind === 'start', report);
     node.hasStarted = true;
     node.stepCount += 1;
     if (node.state.role === 'leader' && before.role !== 'leader') this.#countEntry();
 
-    const step: Step = { task, atMs: this.#scheduler.nowMs, before, after: node.state, effects: report.effects };
+    const step: Step = { ...unchecked, after: node.state };
     const routed = this.#router.route(step, this.#entryCount);
     if ('error' in routed) return this.#listener.onFailure(routed.error);
 
     const violation = oldViolation === undefined ? this.#checker.violation : undefined;
-    this.#recorder.addStep(step, routed.tasks, violation?.property);
+    this.#recorder.addStep(
+      step,
+      routed.tasks,
+      violation && { kind: 'violation', lines: [`violates "${violation.property}"`] },
+    );
     this.#breakpoints.observe(step);
-    if (violation !== undefined && this.#pausesAtViolation) {
-      if (!this.#scheduler.isPaused) this.#heldSteps = [];
-      this.#stepper.stopAtViolation();
-    }
+    this.#healthWatch.observe(step, this.#hasFaultyLinks);
+    if (violation !== undefined) this.#raiseAlarm('violation');
     node.mailbox.finish(step);
     this.#scheduler.pump();
+  }
+
+  /** An exception crashes its node, as it would a process. The step's messages never leave, but its writes stay. */
+  #finishFailedStep(node: LiveNode, step: Step, stepError: CodeError): void {
+    const error = { ...stepError, remedy: `${describePlace(step.task)} ${stepError.remedy ?? ''}`.trimEnd() };
+    for (const effect of step.effects) if (effect.kind === 'print') this.#log(node.id, effect.text, 'muted');
+    if (!this.#pausesAtAlarm || node.stepCount === 0 || !isException(error)) return this.#listener.onFailure(error);
+
+    const [message = '', ...place] = describeException(error);
+    this.#exception ??= error;
+    node.exception = error;
+    this.#log(node.id, `throws ${message}`, 'bad');
+    node.mailbox.finish(step);
+    this.#takeDown(node);
+    this.#recorder.addStep(step, [], { kind: 'exception', lines: [`throws ${message}`, ...place] });
+    this.#raiseAlarm('exception');
+  }
+
+  #raiseAlarm(kind: AlarmKind): void {
+    this.#alarmCount += 1;
+    if (!this.#pausesAtAlarm) return;
+    if (!this.#scheduler.isPaused) this.#heldSteps = [];
+    this.#stepper.stopAt(kind);
   }
 
   #log(node: number, text: string, tone: LiveEvent['tone']): void {
@@ -239,8 +302,9 @@ export class Monitor {
   }
 
   /** Returns the present state, and all that has happened since the previous call. */
-  takeOutput(): Omit<MonitorOutput, 'failure'> {
+  takeUpdate(): MonitorUpdate {
     const { nowMs: atMs, isPaused } = this.#scheduler;
+    const inspectedNode = this.#nodes[this.#inspectedId - 1];
     const view: LiveView = {
       atMs,
       isPaused,
@@ -250,6 +314,10 @@ export class Monitor {
       committedCount: this.#checker.committedCount,
       optionalStages: this.#optionalStages,
       violation: this.#checker.violation,
+      exception: this.#exception,
+      alarmCount: this.#alarmCount,
+      ...this.#healthWatch.read(atMs, isPaused),
+      inspectedNode: inspectedNode && inspectNode(inspectedNode, atMs, this.#language),
     };
     return {
       view,
@@ -258,6 +326,11 @@ export class Monitor {
       results: this.#results.splice(0),
     };
   }
+}
+
+/** A breach of a convention and an overflow of the stack are thrown too. Any other limit ends the whole run. */
+function isException({ kind, message }: CodeError): boolean {
+  return kind === 'exception' || kind === 'convention' || message === explainRecursion([]).message;
 }
 
 function isRequest({ kind }: NodeEvent): boolean {

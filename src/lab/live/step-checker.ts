@@ -10,8 +10,8 @@ import { type Language, spell } from '../languages.ts';
 import { type NodeEvent, type NodeState, type StateMachineCall, isStateMachineCall } from '../protocol.ts';
 import { countCommonEntries, SafetyChecker, Violation } from '../search/safety.ts';
 import type { LiveNode } from './live-node.ts';
+import type { StepReport } from './node-runner.ts';
 import type { LiveEvent, LiveView } from './protocol.ts';
-import type { StepReport } from './thread.ts';
 
 type LogEvent = (node: number, text: string, tone: LiveEvent['tone']) => void;
 

@@ -3,17 +3,24 @@
  * that grant a vote take one arrow and one note, in whichever order their threads have reported.
  */
 
-import type { EventText } from '../../dashboard/state/event-text.ts';
 import type { MessageDiagram } from '../../dashboard/state/message-log.ts';
 import { formatPeers, type MessageRow, MessageRows } from '../../dashboard/state/message-rows.ts';
 import { at } from '../../lib/assert.ts';
-import { type Arrow, RECORDS_MAX, type StepRecord, type TrafficUpdate } from './protocol.ts';
-import { NO_CHANGE } from './step-text.ts';
+import { type FieldChange, formatFieldChanges } from './field-text.ts';
+import { type Arrow, RECORDS_MAX, type StepNote, type StepRecord, type TrafficUpdate } from './protocol.ts';
+import { abridge, NO_CHANGE, NO_SAVED_CHANGE } from './step-text.ts';
 
 /** Steps that are further apart than this share no rows. */
 const HOP_MS_MAX = 50;
+const FIELD_CHANGES_MAX = 10;
 
 type Hop = StepRecord[];
+
+/** What one node has done in a hop. */
+interface Outcome {
+  readonly node: number;
+  readonly notes: readonly StepNote[];
+}
 
 export class StepDiagram {
   #records: readonly StepRecord[] = [];
@@ -21,7 +28,7 @@ export class StepDiagram {
     newRecords: [],
     epoch: 0,
     waiting: [],
-    loadRow: undefined,
+    summaryRows: [],
     heartbeatCount: 0,
     loadCount: 0,
   };
@@ -36,23 +43,33 @@ export class StepDiagram {
   }
 
   read(): MessageDiagram {
-    const { epoch, waiting, loadRow, heartbeatCount, loadCount } = this.#traffic;
+    const { epoch, waiting, summaryRows, heartbeatCount, loadCount } = this.#traffic;
     this.#drawn ??= drawRecords(this.#records);
     const { rows, stepRowCount } = this.#drawn;
 
-    // Until the user goes on, nothing follows a violation, so that its causes have all the room.
-    const isAtViolation = this.#records.some((record) => record.isViolation === true && record.epoch === epoch);
-    const nextRows = isAtViolation ? [] : drawArrows(Infinity, waiting, false);
-    const loadRows = loadRow === undefined || isAtViolation ? [] : [loadRow];
-    const position = rows.findLastIndex(({ atMs }) => atMs < (loadRow?.atMs ?? 0)) + 1;
-    const allRows = [...rows.toSpliced(position, 0, ...loadRows), ...nextRows];
-    return { rows: allRows, heartbeatCount, loadCount, electionCount: 0, stepRowCount };
+    // Until the user goes on, nothing follows an alarm, so that its causes have all the room.
+    const alarm = this.#records.findLast((record) => record.alarm !== undefined && record.epoch === epoch)?.alarm;
+    const isAtAlarm = alarm !== undefined;
+    const nextRows = isAtAlarm ? [] : drawArrows(Infinity, waiting, false);
+    const allRows = [...rows];
+    for (const row of isAtAlarm ? [] : summaryRows) {
+      allRows.splice(allRows.findLastIndex(({ atMs }) => atMs < row.atMs) + 1, 0, row);
+    }
+    allRows.push(...nextRows);
+    return {
+      rows: allRows,
+      heartbeatCount,
+      loadCount,
+      electionCount: 0,
+      stepRowCount,
+      alarm,
+    };
   }
 }
 
-/** Other threads may have finished their steps after a violation has paused the cluster. It cannot have caused them. */
+/** Other threads may have finished their steps after an alarm has paused the cluster. It cannot have caused them. */
 function compareRecords(a: StepRecord, b: StepRecord): number {
-  return a.epoch - b.epoch || Number(a.isViolation === true) - Number(b.isViolation === true) || a.id - b.id;
+  return a.epoch - b.epoch || Number(a.alarm !== undefined) - Number(b.alarm !== undefined) || a.id - b.id;
 }
 
 function drawRecords(records: readonly StepRecord[]): { rows: readonly MessageRow[]; stepRowCount: number } {
@@ -71,7 +88,7 @@ function drawRecords(records: readonly StepRecord[]): { rows: readonly MessageRo
 
 /** Joining a hop moves a step up the diagram. It must pass neither its cause, nor an earlier step of its node. */
 function findHop(hops: readonly Hop[], record: StepRecord): Hop | undefined {
-  if (record.isViolation === true) return undefined;
+  if (record.alarm !== undefined) return undefined;
   for (const hop of hops.toReversed()) {
     const first = at(hop, 0);
     if (first.epoch !== record.epoch || record.atMs - first.atMs > HOP_MS_MAX) return undefined;
@@ -87,8 +104,13 @@ function findHop(hops: readonly Hop[], record: StepRecord): Hop | undefined {
 
 /** The copies of a request have the same key, and so have the replies to one node, and timers with the same result. */
 function formatHopKey({ received, notes }: StepRecord): string {
-  if (received === undefined) return notes.map(({ text }) => text).join();
+  if (received === undefined) return formatNotesKey(notes);
   return `${received.name} ${received.isReply ? `to ${received.to}` : `from ${received.from}`}`;
+}
+
+/** The other fields never set a step apart, so that they cost no row. */
+function formatNotesKey(notes: readonly StepNote[]): string {
+  return JSON.stringify(notes.map(({ text, calls }) => [text, calls]));
 }
 
 /** Returns the node that distinguishes a step from the others of its hop. */
@@ -104,28 +126,68 @@ function drawHop(hop: Hop): readonly MessageRow[] {
   // The nodes that have done the same share their notes.
   const outcomes = [...Map.groupBy(hop, ({ node }) => node)].map(([node, steps]) => ({
     node,
-    notes: mergeNotes(steps),
+    notes: mergeNotes(steps.flatMap((step) => step.notes)),
   }));
-  const noteRows = [...Map.groupBy(outcomes, ({ notes }) => JSON.stringify(notes)).values()].flatMap((alike) => {
-    const { node, notes } = at(alike, 0);
-    const subject = alike.length === 1 ? '' : `${formatPeers(alike.map((each) => each.node))} `;
-    return notes.map(({ text, tone }): MessageRow => ({
-      kind: 'note',
-      atMs,
-      node: subject === '' ? node : 0,
-      text: subject + text,
-      tone,
-    }));
-  });
-  return [...drawArrows(atMs, received, false), ...noteRows, ...drawArrows(atMs, lost, true)];
+  const groups = Map.groupBy(outcomes, ({ notes }) => formatNotesKey(notes));
+  const noteRows = [...groups.values()].flatMap((alike) => drawNotes(atMs, alike));
+  const isMinor = noteRows.every((row) => row.isMinor === true);
+  const receivedRows = drawArrows(atMs, received, false).map((row) => ({ ...row, isMinor }));
+  return [...receivedRows, ...noteRows, ...drawArrows(atMs, lost, true)];
 }
 
-/** Of the replies to one node, those that change nothing need a note only if all of them do so. */
-function mergeNotes(steps: readonly StepRecord[]): readonly EventText[] {
-  const notes = steps.flatMap((step) => step.notes);
-  const changes = notes.filter(({ text }) => text !== NO_CHANGE);
-  if (changes.some(({ text }) => text.startsWith('→'))) return changes;
-  return [...changes, ...notes.filter(({ text }) => text === NO_CHANGE).slice(0, 1)];
+function drawNotes(atMs: number, alike: readonly Outcome[]): readonly MessageRow[] {
+  const { node, notes } = at(alike, 0);
+  const subject = alike.length === 1 ? '' : `${formatPeers(alike.map((each) => each.node))} `;
+  return notes.map(({ text: checkedText, tone, calls = '' }, position) => {
+    const result = addChanges(checkedText, describeSharedChanges(alike, position));
+    const text = `${subject}${result}${calls === '' ? '' : ` · ${calls}`}`;
+    const onlySetsTimers = calls.split(', ').every((call) => isEmptyCall(call) || call.startsWith('sets '));
+    const isMinor = tone === 'action' || (result.endsWith(NO_CHANGE) && onlySetsTimers);
+    return { kind: 'note', atMs, node: subject === '' ? node : 0, text, tone, isMinor };
+  });
+}
+
+/** Lists the changes of the other fields for a shared note. One that only some of the nodes have made names them. */
+function describeSharedChanges(alike: readonly Outcome[], position: number): string {
+  const changes = alike.flatMap(({ node, notes }) =>
+    formatFieldChanges(notes[position]?.fieldChanges ?? []).map((text) => ({ node, text })),
+  );
+  const texts = [...Map.groupBy(changes, ({ text }) => text)].map(([text, copies]) =>
+    copies.length === alike.length ? text : `${formatPeers(copies.map(({ node }) => node))}: ${text}`,
+  );
+  return abridge(texts, FIELD_CHANGES_MAX).join(', ');
+}
+
+function isEmptyCall(call: string | undefined): boolean {
+  return call === '' || call === NO_SAVED_CHANGE;
+}
+
+function isEmpty({ text, calls }: StepNote): boolean {
+  return text === NO_CHANGE && isEmptyCall(calls);
+}
+
+function addChanges(result: string, changesText: string): string {
+  if (changesText === '') return result;
+  return result.endsWith(NO_CHANGE)
+    ? `${result.slice(0, -NO_CHANGE.length)}→ ${changesText}`
+    : `${result}, ${changesText}`;
+}
+
+/**
+ * Of the replies to one node, those that change no checked field and call nothing need a note only if all of them do
+ * so. Their other changes go into the next result, or else into the last one.
+ */
+function mergeNotes(notes: readonly StepNote[]): readonly StepNote[] {
+  const results = notes.filter(({ fieldChanges }) => fieldChanges !== undefined);
+  const lastResult = results.findLast((note) => !isEmpty(note)) ?? results.at(-1);
+
+  const changes: FieldChange[] = [];
+  return notes.flatMap((note, i) => {
+    if (note.fieldChanges === undefined) return note;
+    const coveredNotes = note === lastResult ? notes.slice(i) : [note];
+    changes.push(...coveredNotes.flatMap(({ fieldChanges = [] }) => fieldChanges));
+    return isEmpty(note) && note !== lastResult ? [] : { ...note, fieldChanges: changes.splice(0) };
+  });
 }
 
 function drawArrows(atMs: number, arrows: readonly Arrow[], isLost: boolean): readonly MessageRow[] {

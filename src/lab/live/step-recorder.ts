@@ -1,19 +1,22 @@
 /** Records the steps that the diagram shows, and counts the others. Only the steps that are shown get worded. */
 
+import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import type { ArrowRow } from '../../dashboard/state/message-rows.ts';
+import { at } from '../../lib/assert.ts';
 import type { Language } from '../languages.ts';
-import type { Property } from '../search/safety.ts';
 import type { LiveNode } from './live-node.ts';
-import { compareTasks, type Step, type Task } from './mailbox.ts';
+import { compareTasks, getSender, type Step, type Task } from './mailbox.ts';
 import { type Arrow, RECORDS_MAX, type StepRecord, type TrafficUpdate } from './protocol.ts';
+import { RepeatCounter } from './repeats.ts';
+import type { Routine } from './routine.ts';
 import type { Scheduler } from './scheduler.ts';
 import { createNote, describeCause, describeMessage, describeStep, formatName } from './step-text.ts';
 import { TrafficClassifier, WEIGHT } from './traffic.ts';
 
-/** This many of the steps that were only counted are kept, because one of them may turn out to cause a violation. */
+/** This many of the steps that were only counted are kept, because one of them may turn out to cause an alarm. */
 const COUNTED_STEPS_MAX = 40;
-/** At most this many messages are drawn as waiting, and as lost in one step. */
-const ARROWS_MAX = 40;
+/** At most this many messages are drawn as waiting from one sender, and as lost in one step. */
+const ARROWS_MAX = 20;
 
 /** The step that has set a timer, or sent a message. */
 interface Origin {
@@ -28,6 +31,11 @@ interface NumberedStep extends Pick<StepRecord, 'id' | 'causeId' | 'epoch'> {
   readonly messages: readonly Task[];
 }
 
+interface Alarm {
+  readonly kind: AlarmKind;
+  readonly lines: readonly string[];
+}
+
 export class StepRecorder {
   /** The number of records so far. */
   recordCount = 0;
@@ -36,7 +44,9 @@ export class StepRecorder {
   readonly #nodes: readonly LiveNode[];
   readonly #clock: Pick<Scheduler, 'nowMs' | 'isPaused'>;
   readonly #language: Language | undefined;
+  readonly #routine: Routine;
   readonly #classifier: TrafficClassifier;
+  readonly #repeats: RepeatCounter;
   readonly #origins = new WeakMap<Task, Origin>();
   readonly #arrows = new WeakMap<Task, Arrow>();
   readonly #receivedCounts = new Map<number, number>();
@@ -52,11 +62,14 @@ export class StepRecorder {
     nodes: readonly LiveNode[],
     clock: Pick<Scheduler, 'nowMs' | 'isPaused'>,
     language: Language | undefined,
+    routine: Routine,
   ) {
     this.#nodes = nodes;
     this.#clock = clock;
     this.#language = language;
-    this.#classifier = new TrafficClassifier(nodes);
+    this.#routine = routine;
+    this.#classifier = new TrafficClassifier(nodes, routine);
+    this.#repeats = new RepeatCounter(nodes);
   }
 
   beginEpoch(): void {
@@ -67,19 +80,18 @@ export class StepRecorder {
   addAction(node: number, text: string): void {
     this.beginEpoch();
     this.#classifier.forgetMessages();
+    this.#repeats.endSeries();
     this.#addRecord({ ...this.#createRecord(node), notes: [createNote(text, 'action')] });
   }
 
   /** Adds a message whose link was cut while it was on its way. */
   addLoss(message: Task): void {
     if (this.isShown(message)) this.#addRecord({ ...this.#createRecord(0), lost: [this.#describeMessage(message)] });
+    else this.#countRepeat(message, true);
   }
 
-  /**
-   * @param tasks the timers and messages of the step
-   * @param violation the property that the step has violated, if any
-   */
-  addStep(step: Step, tasks: readonly Task[], violation: Property | undefined): void {
+  /** @param tasks the timers and messages of the step */
+  addStep(step: Step, tasks: readonly Task[], alarm?: Alarm): void {
     const { task } = step;
     const isMessage = task.event.kind === 'message';
     const receivedCount = (this.#receivedCounts.get(task.node) ?? 0) + (isMessage ? 1 : 0);
@@ -92,8 +104,8 @@ export class StepRecorder {
     const causeId = isMessage ? this.#origins.get(task)?.id : undefined;
     const numberedStep = { id: origin.id, causeId, epoch: this.#epoch, step, messages };
 
-    if (violation !== undefined) {
-      this.#addViolation(numberedStep, violation);
+    if (alarm !== undefined) {
+      this.#addAlarm(numberedStep, alarm);
     } else if (this.#isWorthShowing(weight)) {
       this.#addRecord(this.#describe(numberedStep));
       this.silentNodes.add(task.node);
@@ -115,12 +127,13 @@ export class StepRecorder {
   }
 
   takeUpdate(): TrafficUpdate {
-    const waiting = this.#clock.isPaused ? this.listWaiting().slice(0, ARROWS_MAX) : [];
+    const waitingBySender = Map.groupBy(this.#clock.isPaused ? this.listWaiting() : [], getSender);
+    const waiting = [...waitingBySender.values()].flatMap((tasks) => tasks.slice(0, ARROWS_MAX)).toSorted(compareTasks);
     return {
       newRecords: this.#newRecords.splice(0),
       epoch: this.#epoch,
       waiting: waiting.map((task) => this.#describeMessage(task)),
-      loadRow: this.#loadRow,
+      summaryRows: [...(this.#loadRow === undefined ? [] : [this.#loadRow]), ...this.#drawRepeats()],
       heartbeatCount: this.#heartbeatCount,
       loadCount: this.#loadCount,
     };
@@ -134,8 +147,11 @@ export class StepRecorder {
   #count(numberedStep: NumberedStep, weight: number): void {
     if (this.#countedSteps.push(numberedStep) > COUNTED_STEPS_MAX) this.#countedSteps.shift();
     const { task, atMs, after } = numberedStep.step;
-    if (task.event.kind === 'message' && weight === WEIGHT.load) this.#loadCount += 1;
-    else if (task.event.kind === 'message') this.#heartbeatCount += 1;
+    if (task.event.kind === 'message' && !this.#countRepeat(task, false)) {
+      if (weight === WEIGHT.load) this.#loadCount += 1;
+      else this.#heartbeatCount += 1;
+    }
+    for (const message of numberedStep.messages) if (message.dueMs === Infinity) this.#countRepeat(message, true);
 
     const messages = numberedStep.messages.filter(({ dueMs }) => dueMs !== Infinity);
     const receivers = messages.map(({ node }) => node).filter((id) => this.#nodes[id - 1]?.status === 'running');
@@ -146,8 +162,27 @@ export class StepRecorder {
     this.#loadRow = { kind: 'arrows', atMs, caller: task.node, countByPeer, lostPeers: [], ...text };
   }
 
-  /** The steps that have led to a violation get their rows now, even if they had looked like routine. */
-  #addViolation(numberedStep: NumberedStep, property: Property): void {
+  #countRepeat(message: Task, isLost: boolean): boolean {
+    const { isReply } = this.#classifier.getClass(message);
+    return this.#repeats.add(message, { isReply, isLost, atMs: this.#clock.nowMs });
+  }
+
+  /** A message that repeats on several links has one row for all of them. */
+  #drawRepeats(): readonly ArrowRow[] {
+    const rows = new Map<string, ArrowRow>();
+    for (const { message, atMs, isLost, count } of this.#repeats.list()) {
+      const { from, to, ...text } = this.#describeMessage(message);
+      const [caller, peer] = text.isReply ? [to, from] : [from, to];
+      const key = JSON.stringify([caller, text, isLost]);
+      const countByPeer = new Map(rows.get(key)?.countByPeer).set(peer, count);
+      const lostPeers = isLost ? [...countByPeer.keys()] : [];
+      rows.set(key, { kind: 'arrows', atMs, caller, countByPeer, lostPeers, ...text, tone: 'warning' });
+    }
+    return [...rows.values()];
+  }
+
+  /** The steps that have led to an alarm get their rows now, even if they had looked like routine. */
+  #addAlarm(numberedStep: NumberedStep, { kind, lines }: Alarm): void {
     let { causeId } = numberedStep;
     for (const countedStep of this.#countedSteps.toReversed()) {
       if (countedStep.id !== causeId) continue;
@@ -155,8 +190,8 @@ export class StepRecorder {
       causeId = countedStep.causeId;
     }
     const record = this.#describe(numberedStep);
-    const notes = [...record.notes, createNote(`violates "${property}"`, 'bad')];
-    this.#addRecord({ ...record, notes, isViolation: true });
+    const notes = [...record.notes, ...lines.map((line) => createNote(line, 'bad'))];
+    this.#addRecord({ ...record, notes, alarm: kind });
   }
 
   #describe({ step, messages, ...ids }: NumberedStep): StepRecord {
@@ -164,13 +199,14 @@ export class StepRecorder {
     const origin = this.#origins.get(task);
     const receivedCount = this.#receivedCounts.get(task.node) ?? 0;
     const timerOrigin = origin && { cause: origin.cause, messageCount: receivedCount - origin.receivedCount };
+    const { peers } = at(this.#nodes, task.node - 1);
     const lost = messages.filter(({ dueMs }) => dueMs === Infinity).slice(0, ARROWS_MAX);
     return {
       ...ids,
       atMs,
       node: task.node,
       received: task.event.kind === 'message' ? this.#describeMessage(task) : undefined,
-      notes: describeStep(step, timerOrigin, this.#language),
+      notes: describeStep(step, { language: this.#language, routine: this.#routine, peers, origin: timerOrigin }),
       lost: lost.map((message) => this.#describeMessage(message)),
     };
   }

@@ -4,18 +4,33 @@ import type { EventText } from '../../dashboard/state/event-text.ts';
 import { clip, makePrintable } from '../../dashboard/terminal/text.ts';
 import { formatCount } from '../../lib/units.ts';
 import { type Language, spell } from '../languages.ts';
-import { type Effect, isStateMachineCall } from '../protocol.ts';
+import { type CodeError, isStateMachineCall } from '../protocol.ts';
 import { listChanges } from '../report/diagram.ts';
 import { describeStateMachineCalls, formatLog, formatMessage } from '../report/report-text.ts';
 import { countCommonEntries } from '../search/safety.ts';
+import { type FieldChange, listFieldChanges, listSavedChanges, normalizeName, stripKeys } from './field-text.ts';
 import { getSender, type Step, type Task } from './mailbox.ts';
-import type { Arrow } from './protocol.ts';
+import type { Arrow, StepNote } from './protocol.ts';
+import { isRoutineField, type Routine } from './routine.ts';
 
 /** A step names at most this many of its printed lines, of its timers, and of its calls to the state machine. */
 const ITEMS_MAX = 3;
+const SAVED_CHANGES_MAX = 6;
+const FIELD_CHANGES_MAX = 40;
 const NAME_COLUMNS_MAX = 30;
 
-export const NO_CHANGE = '→ no change';
+/** The lab cannot read closures and `#private` fields, so it never claims that nothing has changed. */
+export const NO_CHANGE = '→ no visible change';
+
+export const NO_SAVED_CHANGE = 'persists nothing new';
+
+export interface StepContext {
+  readonly language: Language | undefined;
+  readonly routine: Routine;
+  /** The peers of the step's node. */
+  readonly peers: readonly number[];
+  readonly origin: TimerOrigin | undefined;
+}
 
 /** Where a timer comes from. It shows why a follower times out although it hears from its leader. */
 export interface TimerOrigin {
@@ -43,20 +58,51 @@ export function formatName(name: string): string {
 }
 
 /** Returns the notes of a step: its event unless that has an arrow, what it printed, and what it changed and called. */
-export function describeStep(step: Step, origin: TimerOrigin | undefined, language?: Language): readonly EventText[] {
+export function describeStep(step: Step, context: StepContext): readonly StepNote[] {
   const { task, effects } = step;
-  const calls = listCalls(effects).join(', ');
-  const changes = task.event.kind === 'start' ? describeStart(step, language) : describeChanges(step, language);
-  const result = calls === '' ? changes : `${changes} · ${calls}`;
+  const { language, origin } = context;
+  const isStart = task.event.kind === 'start';
+  const changes = isStart ? describeStart(step, language) : describeChanges(step, language);
+  const details = { calls: listCalls(step).join(', '), fieldChanges: isStart ? [] : listOtherChanges(step, context) };
 
   const event = describeEvent(step, origin);
   const printed = abridge(effects.flatMap((effect) => (effect.kind === 'print' ? effect.text : [])));
-  if (printed.length === 0) return [createNote(`${event} ${result}`.trimStart(), 'plain')];
+  if (printed.length === 0) return [{ ...createNote(`${event} ${changes}`.trimStart(), 'plain'), ...details }];
   return [
     ...(event === '' ? [] : [createNote(event, 'plain')]),
     ...printed.map((text) => createNote(`${spell('console', language)}: ${text}`, 'muted')),
-    createNote(result, 'plain'),
+    { ...createNote(changes, 'plain'), ...details },
   ];
+}
+
+/** Returns the message of an exception, and its line if that is known. */
+export function describeException({ message, location }: CodeError): readonly string[] {
+  const place = location === undefined ? [] : [`at ${location.file}:${location.line}: ${location.source}`];
+  return [message, ...place].map(makePrintable);
+}
+
+/** Names the node and the event of a step, for the report of an error. */
+export function describePlace(task: Task): string {
+  const { name, text, from } = describeMessage(task, false);
+  const event = task.event.kind === 'message' ? `${`${name} ${text}`.trimEnd()} from n${from}` : describeCause(task);
+  return `It happened on n${task.node}, at ${event}.`;
+}
+
+/** Leaves out what changes in an idle cluster too, and what only repeats the change of a checked field. */
+function listOtherChanges(step: Step, context: StepContext): readonly FieldChange[] {
+  const { before, after, memoryBefore, memoryAfter } = step;
+  const checkedNames = (['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'] as const).filter(
+    (name) => before[name] !== after[name],
+  );
+  const snapshotNames = before.snapshot?.index === after.snapshot?.index ? [] : ['snapshotIndex'];
+  const toldNames = new Set([...checkedNames, ...snapshotNames].map(normalizeName));
+  const isTold = (path: string): boolean =>
+    normalizeName(stripKeys(path))
+      .split('.')
+      .some((name) => toldNames.has(name));
+  return listFieldChanges(memoryBefore.fieldsJson, memoryAfter.fieldsJson, context)
+    .filter(({ path }) => !isTold(path) && !isRoutineField(context.routine, path))
+    .slice(0, FIELD_CHANGES_MAX);
 }
 
 export function createNote(text: string, tone: EventText['tone']): EventText {
@@ -103,7 +149,8 @@ function describeChanges({ before, after }: Step, language?: Language): string {
   return changes.length === 0 ? NO_CHANGE : `→ ${changes.join(', ')}`;
 }
 
-function listCalls(effects: readonly Effect[]): readonly string[] {
+function listCalls(step: Step): readonly string[] {
+  const { effects } = step;
   // Only the last call for a timer counts.
   const timerCalls = new Map<string, string>();
   for (const effect of effects) {
@@ -115,12 +162,17 @@ function listCalls(effects: readonly Effect[]): readonly string[] {
     stateMachineCalls: effects.filter(isStateMachineCall),
   });
   return [
-    ...(effects.some(({ kind }) => kind === 'persist') ? ['persists'] : []),
+    ...(effects.some(({ kind }) => kind === 'persist') ? [describeSave(step)] : []),
     ...abridge([...timerCalls.values()]),
-    ...abridge(machineCalls),
+    ...abridge(machineCalls).map(makePrintable),
   ];
 }
 
-function abridge(items: readonly string[]): readonly string[] {
-  return items.length <= ITEMS_MAX + 1 ? items : [...items.slice(0, ITEMS_MAX), `… ${items.length - ITEMS_MAX} more`];
+function describeSave({ memoryBefore, memoryAfter }: Step): string {
+  const changes = listSavedChanges(memoryBefore.savedJson, memoryAfter.savedJson ?? '');
+  return changes.length === 0 ? NO_SAVED_CHANGE : `persists ${abridge(changes, SAVED_CHANGES_MAX).join(' ')}`;
+}
+
+export function abridge(items: readonly string[], itemsMax: number = ITEMS_MAX): readonly string[] {
+  return items.length <= itemsMax + 1 ? items : [...items.slice(0, itemsMax), `… ${items.length - itemsMax} more`];
 }

@@ -2,6 +2,7 @@
 
 import type { RunResult } from '../../cluster/pause.ts';
 import { StepQueue } from '../../cluster/step-queue.ts';
+import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { parseCondition } from '../../script/conditions.ts';
 import { checkCanTimeOut, concludeRun, describeIdleStep } from '../../script/stepping.ts';
@@ -33,7 +34,8 @@ export class Stepper {
   readonly #recorder: StepRecorder;
   readonly #breakpoints: Breakpoints;
   readonly #queue = new StepQueue();
-  #hasSeenViolation = false;
+  /** Each alarm is a new object, so that a step can tell whether one has come while it waited. */
+  #lastAlarm: { readonly kind: AlarmKind } | undefined;
 
   constructor({ nodes, scheduler, recorder, breakpoints }: StepperParts) {
     this.#nodes = nodes;
@@ -65,8 +67,8 @@ export class Stepper {
     }
   }
 
-  stopAtViolation(): void {
-    this.#hasSeenViolation = true;
+  stopAt(kind: AlarmKind): void {
+    this.#lastAlarm = { kind };
     this.#pause();
   }
 
@@ -98,13 +100,13 @@ export class Stepper {
     if (this.#queue.isInRun) return IN_RUN_TEXT;
     if (!this.#scheduler.isPaused) this.#pause();
 
-    const hadSeenViolation = this.#hasSeenViolation;
+    const oldAlarm = this.#lastAlarm;
     const response = await this.#queue.addStep(async (signal) => {
       await this.#settle();
       return signal.aborted ? 'cancelled' : await this.#makeStep(signal);
     });
     if (response !== 'cancelled') return response;
-    return this.#hasSeenViolation === hadSeenViolation ? '' : 'not made, because of the violation. Press . to go on';
+    return this.#lastAlarm === oldAlarm ? '' : `not made, because of the ${this.#lastAlarm?.kind}. Press . to go on`;
   }
 
   /** Delivers the messages that wait. If there are none, it lets time run until a node does something worth a row. */
@@ -153,7 +155,7 @@ export class Stepper {
       return mismatch === undefined;
     };
 
-    const hadSeenViolation = this.#hasSeenViolation;
+    const oldAlarm = this.#lastAlarm;
     this.#scheduler.pause();
     const result = await this.#queue.addRun(async (signal): Promise<RunResult> => {
       await this.#settle();
@@ -164,13 +166,14 @@ export class Stepper {
       if (mismatch === undefined) return 'met';
       return signal.aborted ? 'cancelled' : 'timeUp';
     });
-    if (result === 'cancelled' && this.#hasSeenViolation !== hadSeenViolation) return 'stopped at the violation';
+    if (result === 'cancelled' && this.#lastAlarm !== oldAlarm) return `stopped at the ${this.#lastAlarm?.kind}`;
     return concludeRun(condition, { result, mismatch, limitMs, stepMsMax: limitMs });
   }
 
   async #forceTimeout(node: LiveNode): Promise<string> {
     await this.#settle();
-    checkCanTimeOut(node.id, node.status, node.state.role);
+    // A student's leader may well have an election timer, so its role is no reason to refuse.
+    checkCanTimeOut(node.id, node.status, undefined);
     return await forceTimeout(node, this.#scheduler, this.#recorder);
   }
 

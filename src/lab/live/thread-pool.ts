@@ -11,8 +11,9 @@ import { type Location, OUT_OF_MEMORY_ERROR } from '../load/code-error.ts';
 import type { CodeError, NodeEvent } from '../protocol.ts';
 import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX } from '../run-lab.ts';
 import type { Threads } from './monitor.ts';
+import type { StepReport } from './node-runner.ts';
 import type { MonitorConfig } from './protocol.ts';
-import { CELL, type LoadReport, type StepReport, type ThreadConfig, type ThreadOutput } from './thread.ts';
+import { CELL, type LoadReport, type ThreadConfig, type ThreadOutput } from './thread.ts';
 
 const BUSY_MS_PER_ENTRY = 3;
 /** The limit on all memory of the process. It stops a single step that fills one buffer after another. */
@@ -100,9 +101,10 @@ export class ThreadPool implements Threads {
     const stateFile = join(directory, 'state.jsonl');
     const isFirst = this.#snapshot === undefined;
     const snapshot = this.#snapshot ?? { textByPath: new Map(), resolvedPaths: new Map() };
+    const peers = this.#config.nodeIds.filter((peer) => peer !== id);
     const shared = { path: this.#config.path, isFirst, snapshot, build: this.#build };
     const worker = new Worker(resolvePackageFile('#workers/lab-node'), {
-      workerData: { ...shared, id, stateFile, cells } satisfies ThreadConfig,
+      workerData: { ...shared, id, peers, stateFile, cells } satisfies ThreadConfig,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
     });
     const thread: Thread = { worker, cells, busyMs: 0, slowLoop: undefined };
@@ -110,7 +112,7 @@ export class ThreadPool implements Threads {
 
     worker.on('error', (error) => this.#failWhileStuck(thread, explainExit(inspect(error))));
     worker.on('message', (output: ThreadOutput) => {
-      if ('error' in output) return this.#onFailure(output.error);
+      if ('failure' in output) return this.#onFailure(output.failure);
       thread.slowLoop = 'slowLoop' in output ? output.slowLoop : undefined;
       if ('slowLoop' in output) return;
       thread.busyMs = 0;

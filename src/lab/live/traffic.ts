@@ -1,7 +1,8 @@
 /**
  * Tells heartbeats and the load from the steps that are worth a look. The students design their own messages, so this
  * is decided from the fields of the nodes. A heartbeat is what a leader and a follower exchange when neither has
- * anything new to tell: their terms and the ends of their logs agree, or the message only repeats the previous one.
+ * anything new to tell: their terms and the ends of their logs agree. A message that only repeats the previous one of
+ * its type weighs as little, and repeats.ts decides whether it is drawn.
  */
 
 import { at } from '../../lib/assert.ts';
@@ -10,10 +11,13 @@ import type { Effect, NodeEvent, NodeState } from '../protocol.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import type { LiveNode } from './live-node.ts';
 import { getSender, isShortTimer, type Step, type Task } from './mailbox.ts';
-import { NODE_IDS } from './protocol.ts';
+import { areAlike, type Routine } from './routine.ts';
 
 /** A step weighs as much as the heaviest of its event, its changes and its messages. */
 export const WEIGHT = { heartbeat: 0, load: 1, news: 2 } as const;
+
+/** A node may invent ever new types of messages. */
+const TYPES_MAX = 20;
 
 export interface MessageClass {
   readonly weight: number;
@@ -23,16 +27,21 @@ export interface MessageClass {
 interface Link {
   /** The weight of what has happened at the sender since its last message, which its next one may tell. */
   untoldWeight: number;
-  lastJson: string | undefined;
+  readonly lastJsonByType: Map<string | undefined, string>;
 }
 
 export class TrafficClassifier {
   readonly #nodes: readonly LiveNode[];
-  readonly #links = NODE_IDS.map(() => NODE_IDS.map((): Link => ({ untoldWeight: 0, lastJson: undefined })));
+  readonly #routine: Routine;
+  readonly #links: readonly (readonly Link[])[];
+  /** For each node, the weight of what has happened since its disk last changed, including that step. */
+  readonly #unsavedWeights = new Map<number, number>();
   readonly #classes = new WeakMap<Task, MessageClass>();
 
-  constructor(nodes: readonly LiveNode[]) {
+  constructor(nodes: readonly LiveNode[], routine: Routine) {
     this.#nodes = nodes;
+    this.#routine = routine;
+    this.#links = nodes.map(() => nodes.map(() => ({ untoldWeight: WEIGHT.heartbeat, lastJsonByType: new Map() })));
   }
 
   /** Any event but a message counts as a heartbeat. */
@@ -42,7 +51,7 @@ export class TrafficClassifier {
 
   /** After a fault or a repair, the same message may have another fate, so it is no mere repeat. */
   forgetMessages(): void {
-    for (const link of this.#links.flat()) link.lastJson = undefined;
+    for (const link of this.#links.flat()) link.lastJsonByType.clear();
   }
 
   /** Classifies the messages that a step has sent, and returns the weight of the step. */
@@ -60,7 +69,7 @@ export class TrafficClassifier {
 
     const peer = messages[0]?.node;
     const isReply = messages.every(({ node }) => node === peer) && (peer === caller || after.role === 'follower');
-    let stepWeight = Math.max(ownWeight, received.weight);
+    let stepWeight = Math.max(ownWeight, received.weight, this.#weighSave(step, ownWeight));
     for (const message of messages) {
       const weight = this.#weighMessage(message, isReply, at(links, message.node - 1));
       this.#classes.set(message, { weight, isReply });
@@ -71,24 +80,42 @@ export class TrafficClassifier {
     return effects.reduce((weight, effect) => Math.max(weight, weighCall(effect)), stepWeight);
   }
 
+  /** A node may persist a change only later, from a timer. */
+  #weighSave({ task, memoryBefore, memoryAfter }: Step, ownWeight: number): number {
+    const weight = Math.max(ownWeight, this.#unsavedWeights.get(task.node) ?? WEIGHT.heartbeat);
+    const hasSaved = memoryBefore.savedJson !== memoryAfter.savedJson;
+    this.#unsavedWeights.set(task.node, hasSaved ? ownWeight : weight);
+    return hasSaved && ownWeight === WEIGHT.heartbeat ? weight : WEIGHT.heartbeat;
+  }
+
   #weighMessage(message: Task, isReply: boolean, link: Link): number {
     const { state: sender } = at(this.#nodes, getSender(message) - 1);
     const { state: receiver, mailbox } = at(this.#nodes, message.node - 1);
     if (mailbox.status === 'crashed') return WEIGHT.heartbeat;
     const [leader, follower] = isReply ? [receiver, sender] : [sender, receiver];
-    if (leader.role !== 'leader') return WEIGHT.news;
 
     const json = message.event.kind === 'message' ? message.event.json : '';
+    const lastJson = link.lastJsonByType.get(message.type);
+    if (link.lastJsonByType.size > TYPES_MAX) link.lastJsonByType.clear();
+    link.lastJsonByType.set(message.type, json);
+    if (areInAgreement(leader, follower)) return link.untoldWeight;
     const cannotArrive = message.dueMs === Infinity || mailbox.status === 'frozen';
-    const isRepeat = link.lastJson !== undefined && (cannotArrive || json === link.lastJson);
-    link.lastJson = json;
-    if (isRepeat) return link.untoldWeight;
+    if (lastJson !== undefined && (cannotArrive || areAlike(this.#routine, json, lastJson))) return link.untoldWeight;
 
-    if (follower.role !== 'follower' || follower.currentTerm !== leader.currentTerm) return WEIGHT.news;
-    const lastEntry = leader.log.at(-1);
-    const haveSameEnd = leader.log.length === follower.log.length && lastEntry?.term === follower.log.at(-1)?.term;
-    return Math.max(link.untoldWeight, haveSameEnd ? WEIGHT.heartbeat : weighCommand(lastEntry?.command ?? null));
+    if (!isFollowing(leader, follower)) return WEIGHT.news;
+    return Math.max(link.untoldWeight, weighCommand(leader.log.at(-1)?.command ?? null));
   }
+}
+
+/** Whether a leader has nothing to tell a follower but that it is alive, and how much is committed. */
+export function areInAgreement(leader: NodeState, follower: NodeState): boolean {
+  const haveSameEnd =
+    leader.log.length === follower.log.length && leader.log.at(-1)?.term === follower.log.at(-1)?.term;
+  return haveSameEnd && isFollowing(leader, follower);
+}
+
+function isFollowing(leader: NodeState, follower: NodeState): boolean {
+  return leader.role === 'leader' && follower.role === 'follower' && follower.currentTerm === leader.currentTerm;
 }
 
 export function isOfLoad(event: NodeEvent): boolean {

@@ -33,6 +33,8 @@ interface LoadOptions {
   getLimitFactor?(): number;
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile?(path: string): void;
+  /** Receives the student's object for a node, once its constructor has returned. */
+  onConstruct?(node: number, studentNode: object): void;
   /** Called at every loop iteration, except for the first few iterations of each event. */
   onIteration(loop: Location): void;
 }
@@ -125,6 +127,7 @@ class LoadedProgram implements StudentProgram {
     ]);
     // Nodes may share the prototype, so each keeps its own `io`.
     if (canInjectIo && !Object.hasOwn(studentNode, 'io')) Reflect.set(studentNode, 'io', io);
+    this.#options?.onConstruct?.(id, studentNode);
     return { studentNode, peers, optionalStages: listOptionalStages(studentNode), state: undefined };
   }
 

@@ -13,7 +13,7 @@ test('the nodes of a correct solution elect a leader, and Ctrl-C ends them', asy
   const stopped = new Promise<void>((resolve) => (interrupt = resolve));
   const watchSignals = () => ({ stopped, isStopped: false, [Symbol.dispose]: () => {} });
 
-  const exitCode = run(['lab', 'run', path], { ...context, watchSignals });
+  const exitCode = run(['lab', 'run', '--nodes', '3', path], { ...context, watchSignals });
   onTestFinished(async () => {
     interrupt?.();
     await exitCode;
@@ -22,5 +22,6 @@ test('the nodes of a correct solution elect a leader, and Ctrl-C ends them', asy
 
   interrupt?.();
   expect(await exitCode).toBe(0);
+  expect(context.outSink.text).not.toMatch(/ n[45] /);
   expect(context.outSink.text).toContain('No violation was seen');
 });

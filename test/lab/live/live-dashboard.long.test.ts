@@ -25,7 +25,7 @@ function openLab(edits: readonly Edit[], pipe = '') {
 test('the hotkeys act on the nodes, and each column shows only what its node has applied', OPTIONS, async () => {
   const { pty, pressAndExpect } = openLab([]);
   await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*oxide-kv lab/);
-  expect(pty.screen()).not.toMatch(/menu|tour|details|matchIndex|nextIndex/);
+  expect(pty.screen()).not.toMatch(/menu|tour|matchIndex|nextIndex/);
   await pressAndExpect('2c', /DEGRADED +leader n[^2][^]*n2 ━+ crashed/);
   await pressAndExpect(':set greeting hello\r', / 1 command applied[^]*greeting +hello += +– += += +=/);
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
@@ -40,7 +40,7 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
 });
 
 test(
-  'a node whose onCommand throws holds elections, and ends with its line once it gets a command',
+  'a node whose onCommand throws holds elections, and pauses at its line once it gets a command',
   OPTIONS,
   async () => {
     const { pty, pressAndExpect } = openLab([
@@ -48,7 +48,8 @@ test(
     ]);
     await pressAndExpect('Enter', /HEALTHY/);
     await pressAndExpect('c', /DEGRADED +leader (n\d)[^]*Leader n\d crashed\. \1 took over in .*\d s\./);
-    await pressAndExpect('w', /threw an exception[^]*not yet[^]*raft\.ts:\d+[^]*exit 1/);
+    await pressAndExpect('w', /PAUSED[^]*n\d command load\S+[^]*throws Error: not yet[^]*at raft\.ts:\d+/);
+    await pressAndExpect('q', /threw an exception[^]*not yet[^]*raft\.ts:\d+[^]*It happened on n\d[^]*exit 1/);
     expect(pty.flags()).toEqual(RESTORED);
   },
 );

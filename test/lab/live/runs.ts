@@ -2,10 +2,12 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LiveCluster } from '../../../src/lab/live/cluster.ts';
-import { type LiveEvent, type LiveView, NODE_IDS, type NodeAction } from '../../../src/lab/live/protocol.ts';
+import { type LiveEvent, type LiveView, type NodeAction } from '../../../src/lab/live/protocol.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Fixture, withFixture } from '../fixtures.ts';
+
+const NODE_IDS = [1, 2, 3, 4, 5];
 
 /**
  * A cluster that keeps its events. Waiting throws once the cluster has ended, or has seen a violation that is not

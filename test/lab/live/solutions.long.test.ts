@@ -40,6 +40,10 @@ async function play(path: string): Promise<void> {
   const commitSteps = await countSteps(lab, ({ committedCount }) => committedCount > 0);
   expect(commitSteps, lab.listRows().join('\n')).toBeLessThanOrEqual(STEPS_MAX);
   await expect.poll(() => lab.run('step'), { interval: 1 }).toMatch(/^nothing happened/);
+  const rows = lab.listRows();
+  await lab.run('run until term 999 within 1s');
+  expect(lab.listRows()).toEqual(rows);
+  expect(lab.source.read().summary.health).toBe('HEALTHY');
 
   // Commands overlap, as keys do.
   const random = new Random(SEED);

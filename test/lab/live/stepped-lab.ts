@@ -1,5 +1,6 @@
 /** Drives `lab run` with the commands of its prompt, and draws its screen without a terminal. */
 
+import { setImmediate } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
 import { splitKeys } from '../../../src/dashboard/input/keys.ts';
 import { DashboardSession } from '../../../src/dashboard/session.ts';
@@ -58,12 +59,13 @@ export class SteppedLab {
   }
 
   /** Draws the screen of a new dashboard after these keys. */
-  async draw(size: Size, keys = 'i'): Promise<string> {
+  async draw(size: Size, keys = 'i', isReady = (_screen: string) => true): Promise<string> {
     const session = new DashboardSession(this.source, () => undefined);
     onTestFinished(() => session.close());
     session.subscribe(() => undefined);
     session.handleKeys(splitKeys(keys, {}));
-    await Promise.resolve();
+    await setImmediate();
+    await until('the screen is ready', () => isReady(drawScreen(session.getState(), size)));
     return drawScreen(session.getState(), size);
   }
 }

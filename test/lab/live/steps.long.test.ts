@@ -7,6 +7,7 @@ import { RECORDS_MAX } from '../../../src/lab/live/protocol.ts';
 import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
 import { CONDITIONS } from '../../../src/script/conditions.ts';
 import { SMALL_TERMINAL } from '../../dashboard/support.ts';
+import { NEEDS_LANGUAGES, writeNode } from '../adapters/nodes.ts';
 import type { Edit } from '../fixtures.ts';
 import { createNodeSource, writeFiles } from '../student-files.ts';
 import { SteppedLab } from './stepped-lab.ts';
@@ -24,23 +25,23 @@ describe('a step', () => {
     expect(lab.listRows().join('\n')).toMatchInlineSnapshot(`
       "n1 n2 n3 n4 n5 start → follower, term 0 · sets "election"
       n1 is forced to time out
-      n1 timer "election" is forced to fire → candidate, term 1, votedFor n1 · persists, sets "election"
+      n1 timer "election" is forced to fire → candidate, term 1, votedFor n1, votes {} → {1} · persists currentTerm=1 votedFor=1 log=[∅⁰], sets "election"
       n1>n2,n3,n4,n5 RequestVote term=1 lastLogIndex=0 lastLogTerm=0
-      n2 n3 n4 n5 → term 1, votedFor n1 · persists, sets "election"
+      n2 n3 n4 n5 → term 1, votedFor n1 · persists currentTerm=1 votedFor=1 log=[∅⁰], sets "election"
       n2,n3,n4,n5>n1 RequestVoteReply term=1 voteGranted=true
-      n1 → leader · clears "election", sets "heartbeat"
+      n1 → leader, votes {1} → {1 2 3}, nextIndex[n2 n3 n4 n5] 1, matchIndex[n2 n3 n4 n5] 0 · clears "election", sets "heartbeat"
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=0 prevLogTerm=0 entries=[] leaderCommit=0
-      n2 n3 n4 n5 → no change · sets "election"
+      n2 n3 n4 n5 → no visible change · sets "election"
       n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=0
-      n1 → no change
-      n1 command x=1 → appends [x=1¹] at 1 · persists, sets "heartbeat"
+      n1 → no visible change
+      n1 command x=1 → appends [x=1¹] at 1 · persists log[1…]=[x=1¹], sets "heartbeat"
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=0 prevLogTerm=0 entries=[x=1¹] leaderCommit=0
-      n2 n3 n4 n5 → appends [x=1¹] at 1 · persists, sets "election"
+      n2 n3 n4 n5 → appends [x=1¹] at 1 · persists log[1…]=[x=1¹], sets "election"
       n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=1
-      n1 → commitIndex 1 · applies x=1
-      n1 timer "heartbeat" fires → no change · sets "heartbeat"
+      n1 → commitIndex 1, nextIndex[n2 n3 n4 n5] 1 → 2, matchIndex[n2 n3 n4 n5] 0 → 1, lastApplied 0 → 1 · applies x=1
+      n1 timer "heartbeat" fires → no visible change · sets "heartbeat"
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=1 prevLogTerm=1 entries=[] leaderCommit=1
-      n2 n3 n4 n5 → commitIndex 1 · sets "election", applies x=1
+      n2 n3 n4 n5 → commitIndex 1, lastApplied 0 → 1 · sets "election", applies x=1
       next n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=1"
     `);
     expect(await lab.run('step', 'step')).toMatch(/^nothing happened between the nodes in \d+m?s/);
@@ -85,7 +86,7 @@ describe('a step', () => {
     const lab = await SteppedLab.startEdited([]);
     await lab.run('timeout n1', 'timeout n2', 'timeout n3', 'timeout n4', 'timeout n5');
     expect(await lab.draw(SMALL_TERMINAL)).toMatch(
-      /election +0\.\d\ds[^]*› n5 is forced[^]*candidate, term 1[^]*next.*\(\+\d more\)/,
+      /election +0\.\d\ds[^]*n5 timer[^]*candidate, term 1[^]*next ●──►[^]*next │ +(● +){4}from n2 n3 n4 n5: RequestVote/,
     );
   });
 
@@ -115,6 +116,53 @@ describe('a step', () => {
     expect(await lab.run('step')).toBe('step failed: the cluster has ended');
     expect(await lab.source.cluster.ended).toMatchObject({ location: { line: 7 } });
   });
+});
+
+test.for([
+  ['python', 'self.echo = 0', 'self.echo = 0; self.spy = Spy(self)', 'next_index', 'voted_for=1'],
+  ['go', 'reads []read', 'reads []read\nspy Spy', 'nextIndex', 'VotedFor=1'],
+] as const)(
+  'a node in %s shows its fields in its own names, and runs no code for that',
+  NEEDS_LANGUAGES,
+  async ([language, from, to, nextIndex, vote]) => {
+    const spyEdit: Edit =
+      language === 'python'
+        ? [
+            'class Raft:',
+            'class Spy:\n    __slots__ = ("count", "node", "unset")\n    def __init__(self, node): self.count, self.node = 7, node\n    def __repr__(self): raise Exception()\n    def __getattr__(self, name): raise Exception()\nclass Raft:',
+          ]
+        : [
+            'type Raft struct {',
+            'type Spy struct{ count int }\nfunc (Spy) String() string { panic("called") }\ntype Raft struct {',
+          ];
+    const lab = await SteppedLab.start(writeNode(language, [[from, to], spyEdit]));
+    await lab.run(...ELECT_N1, 'set x 1', 'run until x = 1 on n5');
+    expect(lab.listRows().join('\n')).toContain(`${nextIndex}[n2 n3 n4 n5] 1 → 2`);
+    expect(lab.listRows().join('\n')).toContain(vote);
+    const screen = await lab.draw(SMALL_TERMINAL, '\r', (text) => text.includes('Fields'));
+    expect(screen).toMatch(new RegExp(`Fields +Persisted[^]*${nextIndex} +\\{n2=3`));
+    expect(screen).toContain('spy.count');
+  },
+);
+
+test('the header is DEGRADED while a follower lacks a committed entry, or cannot answer the leader', async () => {
+  const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT]);
+  const readHealth = async (...commands: readonly string[]): Promise<string> => {
+    await lab.run(...commands, 'run until leader');
+    return lab.source.read().summary.health;
+  };
+  expect(await readHealth(...ELECT_N1)).toBe('HEALTHY');
+  expect(await readHealth('cut n2>n1')).toBe('DEGRADED');
+  expect(await readHealth('heal', 'slow n1>n5 1s', 'set x 1', 'run until write committed')).toBe('DEGRADED');
+  expect(await readHealth('run until copies 5')).toBe('HEALTHY');
+});
+
+test('a violation before the last thread has started still shows the cluster', async () => {
+  const members = 'late = this.io.id === 5 && Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);';
+  const path = writeFiles(createNodeSource("this.currentTerm = 1; this.role = 'leader';", { members }));
+  const lab = await SteppedLab.start(path, 'atViolation');
+  await lab.waitFor('the cluster pauses', ({ isPaused, violation }) => isPaused && violation !== undefined);
+  expect(lab.view.nodes.map(({ status }) => status)).not.toContain('crashed');
 });
 
 test('a long pause raises no alarm, and two quick presses of Space end it and begin another', async () => {
@@ -164,9 +212,11 @@ describe('a forced timeout', () => {
     expect(await lab.run('timeout n1')).toBe('forced timer "election": no election began. n1 is a follower in term 1');
   });
 
-  test('is refused for a leader, for a node that does not run, and for one without timers', async () => {
+  test("fires a leader's heartbeat once, and is refused for a node that does not run, and for one without timers", async () => {
     const lab = await SteppedLab.startEdited([]);
-    expect(await lab.run(...ELECT_N1, 'timeout n1')).toMatch(/failed: n1 is a leader/);
+    expect(await lab.run(...ELECT_N1, 'timeout n1')).toBe(
+      'forced timer "heartbeat": no election began. n1 is a leader in term 1',
+    );
     expect(await lab.run('freeze n2', 'timeout n2')).toMatch(/failed: n2 is frozen/);
     expect(await lab.run('timeout n6')).toMatch(/failed: .*6/);
     const idle = await SteppedLab.start(writeFiles(createNodeSource('')));

@@ -16,6 +16,7 @@ import threading
 import time
 import traceback
 
+from lab_fields import read_fields
 from lab_modules import STUDENT_FOLDER, Modules
 
 FIELD_NAMES = {
@@ -57,6 +58,7 @@ class Event:
         self.random_value = 0.0
         self.random_count = 0
         self.is_muted = False
+        self.reads_all_fields = False
         self.is_loading = False
         self.cpu_seconds_max = 1.0
         # The main thread holds this lock whenever it runs none of the student's code.
@@ -210,6 +212,10 @@ class Instance:
         }
         event.lines.append(f"fields\t{encode_anything(fields)}\n")
 
+    def report_all_fields(self):
+        if self.node is not None:
+            event.lines.append(f"allFields\t{encode_data(read_fields(self.node))}\n")
+
     def report_log(self):
         log = getattr(self.node, "log", None)
         if log == self.log:
@@ -357,6 +363,7 @@ def main():
         if kind == "settings":
             event.is_muted = fields[0] == "true"
             event.cpu_seconds_max = float(fields[1]) / 1000
+            event.reads_all_fields = fields[2].strip() == "true"
             continue
 
         instance_id, random_value, number, text = fields
@@ -369,7 +376,11 @@ def main():
 
         event.idle_lock.release()
         try:
-            instance.handle(kind, int(number), decode(text)[0])
+            try:
+                instance.handle(kind, int(number), decode(text)[0])
+            finally:
+                if event.reads_all_fields:
+                    instance.report_all_fields()
         except BaseException as error:
             event.is_loading = False
             event.lines.append(format_exception(error, instance.node))

@@ -17,12 +17,13 @@ import (
 
 // event is what is known about the event that is being handled.
 var event struct {
-	count       int
-	lines       bytes.Buffer
-	randomValue float64
-	randomCount int
-	isMuted     bool
-	cpuMsMax    int
+	count          int
+	lines          bytes.Buffer
+	randomValue    float64
+	randomCount    int
+	isMuted        bool
+	cpuMsMax       int
+	readsAllFields bool
 	// The main goroutine holds idleLock whenever it runs none of the student's code.
 	idleLock sync.Mutex
 }
@@ -85,6 +86,9 @@ func applySettings(isMuted bool, cpuMsMax int) {
 func handleSafely(in *instance, kind string, number int, text string) {
 	defer func() {
 		cause := recover()
+		if event.readsAllFields {
+			in.reportAllFields()
+		}
 		if cause == nil {
 			return
 		}
@@ -117,6 +121,7 @@ func main() {
 		fields := strings.Split(line[:len(line)-1], "\t")
 		if fields[0] == "settings" {
 			applySettings(decode[bool](fields[1]), decode[int](fields[2]))
+			event.readsAllFields = decode[bool](fields[3])
 			continue
 		}
 

@@ -1,0 +1,62 @@
+/**
+ * Tells when a node floods the network. A slow machine holds a flood below any fixed rate, because its events wait for
+ * each other. So a step that goes round in a circle counts as often as it would have come round without that wait.
+ */
+
+import type { Step, Task } from './mailbox.ts';
+
+/** A node may send at this rate for ever, and exceed the rate by a burst. */
+export const SENDS_MAX = { perMs: 2, burst: 10_000 } as const;
+/** A suspended machine, or a node that thaws, must not look like a flood. */
+const SLOWDOWN_MAX = 100;
+/** A correct node may send a request again, but hardly this often in a row without the help of a timer. */
+const ECHOES_MAX = 4;
+
+/** How a task came about, in a series of events each of which has caused the next. */
+interface Chain {
+  /** The number of messages in the series. */
+  readonly length: number;
+  /** The message that the task's node has last sent in the series. */
+  readonly ownJson: string | undefined;
+  /** For how many steps in a row the nodes have only sent the same again. */
+  readonly echoCount: number;
+}
+
+export class FloodMeter {
+  /** For each node, the time at which all its messages so far would have left, at the allowed rate. */
+  readonly #sentUntilMs = new Map<number, number>();
+  readonly #chains = new WeakMap<Task, Chain>();
+
+  /**
+   * Returns by how many messages the step's node is now ahead of the allowed rate.
+   *
+   * @param tasks the timers and messages of the step
+   * @param entryCount bounds the length of a correct log
+   */
+  addStep({ task, atMs }: Pick<Step, 'task' | 'atMs'>, tasks: readonly Task[], entryCount: number): number {
+    const { node, event } = task;
+    const messages = tasks.filter((each) => each.event.kind === 'message');
+    const sentJson = getJson(messages[0]);
+    const chain = this.#chains.get(task) ?? { length: 0, ownJson: undefined, echoCount: 0 };
+    const echoCount = sentJson === chain.ownJson ? chain.echoCount + 1 : 0;
+    for (const next of tasks) {
+      if (event.kind === 'message' && next.event.kind === 'message') {
+        this.#chains.set(next, { length: chain.length + 1, ownJson: event.json, echoCount });
+      } else if (event.kind === 'timer' && next.event.kind === 'timer' && next.event.name === event.name) {
+        this.#chains.set(next, { length: 0, ownJson: sentJson, echoCount });
+      }
+    }
+
+    // A leader may go back through its log entry by entry, and forward again, with two messages for each.
+    const isCircular = echoCount > ECHOES_MAX || chain.length > 4 * (entryCount + ECHOES_MAX);
+    const slowdown = (atMs - task.createdAtMs) / Math.max(1, task.dueMs - task.createdAtMs);
+    const count = messages.length * (isCircular ? Math.min(Math.max(1, slowdown), SLOWDOWN_MAX) : 1);
+    const sentUntilMs = Math.max(this.#sentUntilMs.get(node) ?? 0, atMs) + count / SENDS_MAX.perMs;
+    this.#sentUntilMs.set(node, sentUntilMs);
+    return (sentUntilMs - atMs) * SENDS_MAX.perMs;
+  }
+}
+
+function getJson(task: Task | undefined): string | undefined {
+  return task?.event.kind === 'message' ? task.event.json : undefined;
+}
