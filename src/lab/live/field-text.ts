@@ -62,8 +62,11 @@ export function formatFieldChanges(changes: readonly FieldChange[]): readonly st
   );
   return [...groups.values()].map((alike) => {
     const { path, before, after = 'removed' } = at(alike, 0);
-    const keys = alike.map((each) => NUMBER_KEY_PATTERN.exec(each.path)?.[1] ?? '').toSorted();
-    const name = makePrintable(path.replace(NUMBER_KEY_PATTERN, `[${keys.join(' ')}]`));
+    const keys = alike.map((each) => NUMBER_KEY_PATTERN.exec(each.path)?.[1] ?? '');
+    // A map that is filled step by step shows only at the end that its keys are the peers.
+    const arePeers = keys.some((key) => key.startsWith('n'));
+    const keysText = keys.map((key) => (arePeers ? key.replace(/^n?/, 'n') : key)).toSorted();
+    const name = makePrintable(path.replace(NUMBER_KEY_PATTERN, `[${keysText.join(' ')}]`));
     return before === undefined ? `${name} ${after}` : `${name} ${before} → ${after}`;
   });
 }

@@ -51,12 +51,9 @@ export class RepeatCounter {
     const { state: sender } = at(this.#nodes, getSender(message) - 1);
     const { state: receiver, status } = at(this.#nodes, message.node - 1);
     const [leader, follower] = isReply ? [receiver, sender] : [sender, receiver];
-    const key = `${getSender(message)} ${message.node} ${message.type}`;
-    if (status === 'crashed' || areInAgreement(leader, follower)) {
-      this.#openSeries.delete(key);
-      return false;
-    }
+    if (status === 'crashed' || areInAgreement(leader, follower)) return false;
 
+    const key = `${getSender(message)} ${message.node} ${message.type}`;
     const last = this.#openSeries.get(key);
     const goesOn = last?.follower.log === follower.log && last.follower.currentTerm === follower.currentTerm;
     const { count, firstMs } = goesOn ? last : { count: 0, firstMs: atMs };
