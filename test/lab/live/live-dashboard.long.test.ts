@@ -68,7 +68,9 @@ test('a node that ignores commands and does not persist is told which stages it 
 test('a leader whose followers have crashed has NO MAJORITY', OPTIONS, async () => {
   const { pty, pressAndExpect } = openLab([]);
   await pressAndExpect('Enter', /HEALTHY/);
-  const leader = Number(/leader n(\d)/.exec(pty.screen())?.[1]);
+  // The dashboard erases its screen once after the start, so a single look may find no header.
+  let leader = 0;
+  await pollScreen(pty, 'a leader', (screen) => (leader = Number(/leader n(\d)/.exec(screen)?.[1])) > 0);
   const crashKeys = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `${id}c`);
   await pressAndExpect(crashKeys.slice(0, 3).join(''), /NO MAJORITY +leader n\d .* 2\/5/);
   await pressAndExpect('r', /DEGRADED +leader n\d .* 3\/5/);
