@@ -49,7 +49,7 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
       'the log entries are malformed',
     ],
     ['entries whose indexes do not continue from `prev`', [1, 3, 1, 2, 5, 9, 4, ENTRY.encoded, 9, 3], 'follow prev'],
-    ['a length that exceeds the remaining bytes', [9, 1, 1, { count: 5 }, 1, 2, 3, 4], 'too many items (5)'],
+    ['a length that exceeds the remaining bytes', [9, 1, 1, 0, { count: 5 }, 1, 2, 3, 4], 'too many items (5)'],
     ['an unknown error code', [10, 1, 8, 0, 99, ''], 'an unknown enum value'],
     ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL], 'beyond totalBytes'],
     [
@@ -77,7 +77,7 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY.encoded, 9, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
-    expect(ENVELOPES_CODEC.decode(encodeRawFrame(9, 1, 1, { count: 4 }, 1, 2, 3, 4))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(9, 1, 1, 0, { count: 4 }, 1, 2, 3, 4))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
