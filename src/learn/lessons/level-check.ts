@@ -9,7 +9,7 @@ import { OxideError } from '../../lib/errors.ts';
 import { matchesCommand } from '../../script/commands.ts';
 import type { Executor } from '../../script/executor.ts';
 import { parseAction, parseGoals } from './lesson.ts';
-import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
+import { type PlayResult, explainMismatch, playLevel, playPrelude } from './level-play.ts';
 import { type Level, actsOnCluster } from './level.ts';
 
 /** The result of one check, in a sentence. */
@@ -32,7 +32,12 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 
   try {
     yield* checkCommandsAreAllowed(level, solution, lineNumbers.solution);
-    const { result, unmetGoals } = await playSolution(level, executor);
+    const result = await playLevel(level, solution, executor);
+    const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
+    await waitForOutcomes(result.outcomes, executor);
+
+    const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.prelude);
+    if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
     const problems = [
       ...describeFailures(result.outcomes.slice(prelude.length), solution, lineNumbers.solution),
       ...unmetGoals,
@@ -54,21 +59,12 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 }
 
 /**
- * Plays the set-up and the solution, whose moves may be what a request of the set-up waits for.
- *
- * @throws OxideError that names the line, if the set-up fails
+ * Plays only the set-up, and describes its first line that fails. A request that is still pending has not failed,
+ * because it may wait for the student's moves.
  */
-export async function playSolution(
-  level: Level,
-  executor: Executor,
-): Promise<{ readonly result: PlayResult; readonly unmetGoals: readonly string[] }> {
-  const result = await playLevel(level, level.solution, executor);
-  const unmetGoals = level.solution.length > 0 ? describeUnmetGoals(level, executor) : [];
-  await waitForOutcomes(result.outcomes, executor);
-
-  const [setupFailure] = describeFailures(result.outcomes, level.prelude, level.lineNumbers.prelude);
-  if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
-  return { result, unmetGoals };
+export async function findSetupFailure(level: Level, executor: Executor): Promise<string | undefined> {
+  const outcomes = await playPrelude(level, level.solution, executor);
+  return describeFailures(outcomes, level.prelude, level.lineNumbers.prelude)[0];
 }
 
 /** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */

@@ -38,24 +38,7 @@ interface Outcome {
  * not stop a student.
  */
 export async function playLevel(level: Level, lines: readonly string[], executor: Executor): Promise<PlayResult> {
-  // A rejected request is not a failure if the script waits for a rejection, or if a rejection is a goal of the level.
-  const isRejectionExpected = [...level.goals, ...level.prelude, ...lines].some((text) =>
-    /^(?:run until )?refused\b/.test(text),
-  );
-  const outcomes: Outcome[] = [];
-  const playLine = async (line: string, perform: (action: Action) => Promise<unknown>): Promise<void> => {
-    const outcome: Outcome = { isPending: true };
-    outcomes.push(outcome);
-    const action = parseAction(line);
-    const completion = tryAction(action, executor, perform, isRejectionExpected);
-    await waitForNextLine(
-      action,
-      completion.then((failure) => Object.assign(outcome, { isPending: false, failure })),
-    );
-  };
-
-  await startLesson({ ...level, prelude: [] }, executor);
-  for (const line of level.prelude) await playLine(line, (action) => performAction(action, executor));
+  const outcomes = await playPrelude(level, lines, executor);
   const goals = parseGoals(level);
   if (executor.findEvidence(goals) !== undefined) {
     throw new OxideError(
@@ -67,12 +50,44 @@ export async function playLevel(level: Level, lines: readonly string[], executor
   const startMs = executor.clock.nowMs();
   for (const [i, line] of [...lines, `run ${FINAL_RUN_MS}ms`].entries()) {
     const isLast = !lines.slice(i).some(actsOnCluster);
-    await playLine(line, (action) =>
-      action.kind === 'runFor' ? runUntilConditionOrGoals(action, level, executor, isLast) : executor.perform(action),
-    );
+    const perform = (action: Action): Promise<unknown> =>
+      action.kind === 'runFor' ? runUntilConditionOrGoals(action, level, executor, isLast) : executor.perform(action);
+    outcomes.push(await playLine(line, executor, perform, expectsRejection(level, lines)));
     if (executor.findEvidence(goals) !== undefined) break;
   }
   return { evidence: executor.findEvidence(goals), elapsedMs: executor.clock.nowMs() - startMs, outcomes };
+}
+
+/** Starts a run, and returns the outcomes of the prelude's lines. `lines` are those that will follow it. */
+export async function playPrelude(level: Level, lines: readonly string[], executor: Executor): Promise<Outcome[]> {
+  await startLesson({ ...level, prelude: [] }, executor);
+  const perform = (action: Action): Promise<unknown> => performAction(action, executor);
+  const outcomes: Outcome[] = [];
+  for (const line of level.prelude) {
+    outcomes.push(await playLine(line, executor, perform, expectsRejection(level, lines)));
+  }
+  return outcomes;
+}
+
+/** A rejected request is not a failure if the script waits for a rejection, or if a rejection is a goal of the level. */
+function expectsRejection({ goals, prelude }: Level, lines: readonly string[]): boolean {
+  return [...goals, ...prelude, ...lines].some((text) => /^(?:run until )?refused\b/.test(text));
+}
+
+async function playLine(
+  line: string,
+  executor: Executor,
+  perform: (action: Action) => Promise<unknown>,
+  isRejectionExpected: boolean,
+): Promise<Outcome> {
+  const outcome: Outcome = { isPending: true };
+  const action = parseAction(line);
+  const completion = tryAction(action, executor, perform, isRejectionExpected);
+  await waitForNextLine(
+    action,
+    completion.then((failure) => Object.assign(outcome, { isPending: false, failure })),
+  );
+  return outcome;
 }
 
 /** Describes what the cluster does instead of meeting `condition`. Returns undefined if the condition holds. */

@@ -53,6 +53,19 @@ test.each([
 });
 
 test.each([
+  ['a wrong solution', LEVEL.replace('crash n1', 'crash n7')],
+  ['no solution', LEVEL.replace(/(?<=# solution\n).*/s, '')],
+  ['a goal that is met at once', LEVEL.replace('goal: leader n2', 'goal: leader n1')],
+  [
+    'a request in its set-up that waits for a move which the solution lacks',
+    LEVEL.replace('# solution', 'crash n1\ncrash n2\nremove n3\n# solution'),
+  ],
+])('a level with %s gets its link', async (_, stdin) => {
+  const result = await runInProcess(['lesson', 'link', '-'], { stdin });
+  expect(result).toMatchObject({ code: 0, out: expect.stringContaining('#level=') });
+});
+
+test.each([
   ['with a byte order mark', Buffer.from(`\ufeff${LEVEL}`, 'utf16le')],
   ['big-endian and without a mark', Buffer.from(LEVEL, 'utf16le').swap16()],
 ])('a level in UTF-16, %s, is told so', async (_, stdin) => {
