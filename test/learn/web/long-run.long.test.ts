@@ -30,7 +30,9 @@ test.each([
     await watchUntil(player, player.view.nowMs + 500);
   }
   const earlyTrace = player.view.trace;
-  while (!player.view.trace.some(({ gap }) => gap !== undefined)) await watchUntil(player, player.view.nowMs + 5000);
+  while (player.view.isPlaying && !player.view.trace.some(({ gap }) => gap !== undefined)) {
+    await watchUntil(player, player.view.nowMs + 5000);
+  }
   const { trace } = player.view;
   expect(trace.slice(0, earlyTrace.length)).toEqual(earlyTrace);
 
