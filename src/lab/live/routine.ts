@@ -15,11 +15,14 @@ import { Router } from './router.ts';
 const NODE_IDS = [1, 2, 3];
 /** The cluster is watched within this time after the last change of a checked field, if it has a leader. */
 const IDLE_MS = { from: 500, until: 2000 };
-/** A cluster that never comes to rest is given up after this many steps, or after this much real time. */
+/**
+ * A cluster that never comes to rest is given up after this many steps, or after this much real time. The watchdog
+ * takes the whole run for one step, so the time must stay well below its limit.
+ */
 const STEPS_MAX = 3000;
-const REAL_MS_MAX = 5000;
-/** By Figure 2, these fields rest in an idle cluster, so a node that keeps changing them has a bug. */
-const RESTING_NAMES = ['nextindex', 'matchindex', 'lastapplied'];
+const REAL_MS_MAX = 2000;
+/** By Figure 2, these fields and arguments rest in an idle cluster, so a node that keeps changing them has a bug. */
+const RESTING_NAME_PATTERN = /nextindex|matchindex|lastapplied|prev(?:log)?(?:index|term)|leadercommit/;
 const NUMBER_MEMBER_PATTERN = /"(\w{1,40})":(-?[\d.]+)/g;
 
 export interface Routine {
@@ -55,14 +58,18 @@ export function findRoutine(run: (id: number, event: NodeEvent) => StepReport): 
     if (newEntries.length > 0 || JSON.stringify(state) !== JSON.stringify(node.state)) changedAtMs = task.dueMs;
     if (hasLeader && task.dueMs >= changedAtMs + IDLE_MS.from) {
       for (const { path } of listFieldChanges(node.memory.fieldsJson, fieldsJson, node)) {
-        if (!RESTING_NAMES.some((name) => normalizeName(path).includes(name))) routine.fields.add(stripKeys(path));
+        if (!isResting(path)) routine.fields.add(stripKeys(path));
       }
-      for (const name of listChangedNumbers(task, lastMessages)) routine.counters.add(name);
+      for (const name of listChangedNumbers(task, lastMessages)) if (!isResting(name)) routine.counters.add(name);
     }
     node.state = state;
     node.memory = { fieldsJson, savedJson: undefined };
   }
   return routine;
+}
+
+function isResting(name: string): boolean {
+  return RESTING_NAME_PATTERN.test(normalizeName(name));
 }
 
 /** Compares a message with the previous one of its link and type, and takes its place in `lastMessages`. */

@@ -1,0 +1,35 @@
+/** Tests that the unseen run before `lab run` hides no bug, and reports none that is not there. */
+
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { NodeRunner } from '../../../src/lab/live/node-runner.ts';
+import { findRoutine } from '../../../src/lab/live/routine.ts';
+import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
+import { type Edit, readSource } from '../fixtures.ts';
+import { writeFiles } from '../student-files.ts';
+
+function createRunner(...edits: readonly Edit[]): NodeRunner {
+  return new NodeRunner(writeFiles(readSource({ name: '', edits })), undefined, { onIteration: () => {} });
+}
+
+test('an index that a bug moves at every heartbeat is no routine, in a field or in a message', () => {
+  const runner = createRunner(
+    ['this.nextIndex[from] = this.matchIndex[from] + 1;', 'this.nextIndex[from] += 1;'],
+    ['this.log[prevLogIndex].term,', 'this.log[prevLogIndex]?.term ?? -1, serial: (this.sent = (this.sent ?? 0) + 1),'],
+  );
+  expect(findRoutine((id, event) => runner.run(id, event))).toEqual({
+    fields: new Set(['sent']),
+    counters: new Set(['serial']),
+  });
+});
+
+test('slow steps end the run long before the watchdog takes their sum for one step that hangs', () => {
+  const runner = createRunner();
+  let nowMs = 0;
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  onTestFinished(() => clock.mockRestore());
+  findRoutine((id, event) => {
+    nowMs += 50;
+    return runner.run(id, event);
+  });
+  expect(nowMs).toBeLessThan((1000 * OWN_LIMITS.silenceSeconds) / 2);
+});
