@@ -14,6 +14,7 @@ VALUES_PER_FIELD_MAX = 400
 ITEMS_MAX = 32
 DEPTH_MAX = 5
 CHARACTERS_MAX = 60
+NUMBER_MAX = 10**50
 CONTAINERS = {
     dict: "map",
     set: "set",
@@ -69,11 +70,13 @@ def list_members(value):
 def read_items(members, allowance, parents):
     items = []
     for key, value in members:
-        base = find_base(type(value))
-        if base is None or id(value) in parents:
-            continue
         name = key[:CHARACTERS_MAX] if type(key) is str else format_scalar(key)
-        if base is object or base in CONTAINERS:
+        # Most values are numbers, and this runs after every event.
+        if type(value) is int and abs(value) < NUMBER_MAX:
+            items.append((name, f"{value}"))
+        elif (base := find_base(type(value))) is None or id(value) in parents:
+            continue
+        elif base is object or base in CONTAINERS:
             items.append((name, read_container(value, base, allowance, parents)))
         else:
             items.append((name, format_scalar(value)))
@@ -96,8 +99,7 @@ def read_container(value, base, allowance, parents):
 def format_scalar(value):
     base = find_base(type(value))
     if base is int:
-        is_short = int.bit_length(value) < 3 * CHARACTERS_MAX
-        return int.__repr__(value) if is_short else "…"
+        return int.__repr__(value) if int.__abs__(value) < NUMBER_MAX else "…"
     if base is str:
         text = str.__getitem__(value, slice(CHARACTERS_MAX))
         return f'"{text}…"' if str.__len__(value) > CHARACTERS_MAX else f'"{text}"'
