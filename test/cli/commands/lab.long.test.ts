@@ -158,7 +158,12 @@ test('--stage fails a node at the first stage whose method it lacks', async () =
   expect(JSON.parse(out)).toMatchObject({
     attempted: [1, 2, 3, 4, 5, 6],
     passed: [1, 2, 3, 4].map((stage) => ({ stage })),
-    outcome: { error: { message: expect.stringContaining('Stage 5 needs the method onSnapshot') } },
+    outcome: {
+      error: {
+        message: expect.stringContaining('Stage 5 needs the method onSnapshot'),
+        remedy: `"oxide-kv lab conventions ${path}" says what to add.`,
+      },
+    },
   });
 });
 

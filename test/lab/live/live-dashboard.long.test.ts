@@ -24,7 +24,7 @@ function openLab(edits: readonly Edit[], pipe = '') {
 
 test('the hotkeys act on the nodes, and each column shows only what its node has applied', OPTIONS, async () => {
   const { pty, pressAndExpect } = openLab([]);
-  await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*oxide-kv lab/);
+  await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*q says how to search/);
   expect(pty.screen()).not.toMatch(/menu|tour|matchIndex|nextIndex/);
   await pressAndExpect('2c', /DEGRADED +leader n[^2][^]*n2 ━+ crashed/);
   await pressAndExpect(':set greeting hello\r', / 1 command applied[^]*greeting +hello += +– += += +=/);
