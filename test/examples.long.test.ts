@@ -64,7 +64,7 @@ function compile(examples: readonly Example[]): string {
     typeRoots: [join(ROOT, 'node_modules', '@types')],
     paths: { 'oxide-kv': [join(ROOT, 'src', 'index.ts')], 'oxide-kv/*': [join(ROOT, 'src', '*.ts')] },
   };
-  const include = ['.', join(ROOT, 'src', 'cluster', 'comlink-adapter.d.ts')];
+  const include = ['.', join(ROOT, 'src', '**', '*.d.ts')];
   const config = { extends: join(ROOT, 'tsconfig.json'), compilerOptions, include, exclude: [] };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');

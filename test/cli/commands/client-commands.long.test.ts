@@ -213,8 +213,8 @@ describe('scan', () => {
     for (let i = 0; i < 25_000; i++) service.data.set(`v/${i}`, Buffer.from(''));
     expect(await runCommand(['scan', 'v/', '--watch', '--limit', '1'])).toMatchObject({ code: 0, out: 'v/0\t\n' });
     const queries = service.requests.flatMap((request) => (request.kind === 'query' ? [request.query] : []));
-    // The first query looks for the marker of a shard.
-    expect(queries).toMatchObject([{ limit: 1 }, { range: { start: 'v/' }, limit: 2 }]);
+    // The first two queries look for the marker of a shard, and for its lock.
+    expect(queries).toMatchObject([{ limit: 1 }, { limit: 1 }, { range: { start: 'v/' }, limit: 2 }]);
   });
 
   test('control characters in keys and values do not reach a terminal', async () => {

@@ -243,8 +243,8 @@ describe.each([
     await fill(store);
     const { kinds } = interceptLeaseQueries(async () => undefined);
     await runCommand(store, argv);
-    // The first page shows whether the cluster is a shard.
-    expect(kinds).toEqual(['page', 'page', ...[...DELETED_KEYS, ...LASTING_KEYS].map(() => 'leaseTimeToLive')]);
+    // The first two pages show whether the cluster is a shard.
+    expect(kinds).toEqual(['page', 'page', 'page', ...[...DELETED_KEYS, ...LASTING_KEYS].map(() => 'leaseTimeToLive')]);
   });
 });
 
