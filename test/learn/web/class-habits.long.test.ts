@@ -95,6 +95,23 @@ for (const [browserName, options, drive] of BROWSERS) {
       await expect.poll(() => phone.run(findCenteredSection)).toBe('timing');
     });
 
+    test('follows the teacher after a response whose body neither ends nor fails', async () => {
+      const phone = await drive();
+      const server = await join(phone, true);
+      // Firefox does this to a response that arrives while the student goes to another site.
+      await phone.run(() => {
+        const descriptor = Object.getOwnPropertyDescriptor(window.Response.prototype, 'json') ?? {};
+        window.Response.prototype.json = () => {
+          Object.defineProperty(window.Response.prototype, 'json', descriptor);
+          document.body.classList.add('is-stalled');
+          return new Promise(() => {});
+        };
+      });
+      await waitFor(phone, '.is-stalled');
+      await announce(server, 'section=timing');
+      await expect.poll(() => phone.run(findCenteredSection)).toBe('timing');
+    });
+
     test('cannot play a cluster that was taken over before the class, after any habit, until the answer', async () => {
       const phone = await drive();
       for (const [message, habit] of Object.entries(HABITS)) {
