@@ -13,8 +13,12 @@ const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --no
 const SIZE = { columns: 120, rows: 40 };
 /** Beside the other long tests on two cores, the demo has needed 15 s to start its threads. */
 const TIMEOUT_MS = 45_000;
-/** Polling is infrequent because each poll spawns tmux, and spawning is slow when the test process uses much memory. */
-const POLL_MS = 200;
+/**
+ * Most keys show their effect in the next frame. A longer wait polls less often, because each poll spawns tmux, and
+ * spawning is slow when the test process uses much memory.
+ */
+const POLL_MS_MIN = 40;
+const POLL_MS_MAX = 200;
 
 /** The modes of the terminal itself, independent of what it shows. */
 export interface TerminalFlags {
@@ -49,13 +53,13 @@ export function openPty(): Pty {
 /** Polls the screen until `matches` holds. Rejects with the last screen after a timeout. */
 export async function pollScreen(pty: Pty, description: string, matches: (screen: string) => boolean): Promise<void> {
   const deadline = Date.now() + TIMEOUT_MS;
-  for (;;) {
+  for (let pauseMs = POLL_MS_MIN; ; pauseMs = Math.min(1.3 * pauseMs, POLL_MS_MAX)) {
     const screen = pty.screen();
     if (matches(screen)) return;
     if (Date.now() > deadline) {
       throw new Error(`Timed out after ${TIMEOUT_MS} ms waiting for: ${description}\n${screen}`);
     }
-    await sleep(POLL_MS);
+    await sleep(pauseMs);
   }
 }
 

@@ -12,6 +12,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { listSlideFaults } from './lecture-faults.ts';
+import { shortenPolls, waitForPoll } from './polls.ts';
 import { announce } from './teacher.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
@@ -46,11 +47,6 @@ function readChosen(student: Page): Promise<string[]> {
   return findSection(student).getByRole('button', { pressed: true }).allInnerTexts();
 }
 
-/** Waits until a page has sent a request and got its response. The first response may belong to an earlier request. */
-async function waitForPoll(page: Page): Promise<void> {
-  for (let i = 0; i < 2; i++) await page.waitForResponse(/(?:report|class)\?/);
-}
-
 /** The first level is solved by crashing the selected node and letting time run. The `]` key increases the speed. */
 async function solveFirstLevel(student: Page): Promise<void> {
   await student.getByRole('button', { name: /^Crash/ }).click();
@@ -81,6 +77,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   async function openPage(fragment: string, address = server.urls[0]): Promise<Page> {
     const page = await openWatchedPage(browser, { reducedMotion: 'reduce' });
+    await page.context().addInitScript(shortenPolls);
     page.on('request', (request) => requests.push(request.url()));
     page.on('pageerror', (error) => errors.push(error));
     await page.goto(`${address}#${fragment}`);
@@ -212,6 +209,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.getByRole('combobox').selectOption(SECTION.name);
     await turnTo(teacher, 'tally');
     const context = await browser.newContext();
+    await context.addInitScript(shortenPolls);
     const [olderTab, newerTab] = [await context.newPage(), await context.newPage()];
     await newerTab.goto(`${server.urls[0]}#${SECTION.name}`);
     await clickChoice(newerTab, 1);
