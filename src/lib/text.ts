@@ -29,7 +29,8 @@ export function sanitize(text: string): string {
 
 /** Replaces each character that could control a terminal. A character may be two UTF-16 units long. */
 export function replaceUnsafe(text: string, replacer: (character: string) => string): string {
-  return text.replace(UNSAFE_CHARACTER, replacer);
+  // Compiling the full pattern takes longer than most commands need for their output.
+  return /[^ -~]/.test(text) ? text.replace(UNSAFE_CHARACTER, replacer) : text;
 }
 
 /** A key that was cut short ends with the quotation that it stands in. */
