@@ -1,8 +1,10 @@
 #!/usr/bin/env node
 /** Starts `oxide-kv`. npm links only files that exist, so this one is not built. Only a clone has setup.mjs. */
 
-import { existsSync } from 'node:fs';
 import './check-node.mjs';
+
+// An `import` would also load the streams, watchers and promises of this module.
+const { existsSync } = process.getBuiltinModule('node:fs');
 
 // With source maps, stack traces name the TypeScript files. The published package has no source maps.
 if (process.env.OXIDE_KV_DEBUG === '1') process.setSourceMapsEnabled(true);
