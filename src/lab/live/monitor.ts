@@ -8,8 +8,9 @@ import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { findLanguage, type Language } from '../languages.ts';
-import { explainRecursion } from '../load/code-error.ts';
+import { blameSnapshotIndex, explainRecursion } from '../load/code-error.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
+import { SNAPSHOT_DATA_PREFIX } from '../search/safety.ts';
 import { Breakpoints } from './breakpoints.ts';
 import { HealthWatch } from './health-watch.ts';
 import { findLeader, LiveNode } from './live-node.ts';
@@ -275,7 +276,8 @@ export class Monitor {
 
   /** An exception crashes its node, as it would a process. The step's messages never leave, but its writes stay. */
   #finishFailedStep(node: LiveNode, step: Step, stepError: CodeError): void {
-    const error = { ...stepError, remedy: `${describePlace(step.task)} ${stepError.remedy ?? ''}`.trimEnd() };
+    const { remedy = '' } = concernsSnapshot(step) ? blameSnapshotIndex(stepError) : stepError;
+    const error = { ...stepError, remedy: `${describePlace(step.task)} ${remedy}`.trimEnd() };
     for (const effect of step.effects) if (effect.kind === 'print') this.#log(node.id, effect.text, 'muted');
     if (!this.#pausesAtAlarm || node.stepCount === 0 || !isException(error)) return this.#listener.onFailure(error);
 
@@ -331,6 +333,11 @@ export class Monitor {
 /** A breach of a convention and an overflow of the stack are thrown too. Any other limit ends the whole run. */
 function isException({ kind, message }: CodeError): boolean {
   return kind === 'exception' || kind === 'convention' || message === explainRecursion([]).message;
+}
+
+function concernsSnapshot({ task: { event }, before }: Step): boolean {
+  if (event.kind === 'message') return event.json.includes(SNAPSHOT_DATA_PREFIX);
+  return event.kind === 'snapshot' || (event.kind === 'start' && before.snapshot !== undefined);
 }
 
 function isRequest({ kind }: NodeEvent): boolean {

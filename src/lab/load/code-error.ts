@@ -55,6 +55,17 @@ export function explainRecursion(stack: readonly Location[]): CodeError {
   return { kind: 'limit', message: 'A function calls itself without end.', remedy, ...(location && { location }) };
 }
 
+/**
+ * The state reader takes a log that begins with a real entry for one that has lost its placeholder, unless
+ * `snapshotIndex` says otherwise. In a step that concerns a snapshot, that index is what is missing.
+ */
+export function blameSnapshotIndex(error: CodeError): CodeError {
+  if (error.kind !== 'convention' || !error.message.startsWith('log is [ ')) return error;
+  const remedy =
+    'This log begins at a snapshot, but the index of the snapshot is 0. Change, persist and load the log together with the index and the data of its snapshot.';
+  return { ...error, remedy };
+}
+
 /** Shortens a text that comes from the student's code, and makes it safe for a terminal. */
 export function truncateAndSanitize(text: string): string {
   return sanitize(text.length > TEXT_CHARACTERS_MAX ? `${text.slice(0, TEXT_CHARACTERS_MAX)}…` : text);

@@ -171,6 +171,18 @@ describe('an exception', () => {
     expect(lab.text).toMatch(/n2 start .*\nn2 throws TypeError/);
   });
 
+  test('after a restart from a write without the snapshot names that, and not the placeholder', async () => {
+    const edit: Edit = ['snapshotIndex: this.snapshotIndex, snapshotData: this.snapshotData,', ''];
+    const lab = ThreadlessLab.startEdited([edit], 'snapshots.ts');
+    await lab.elect(1);
+    await lab.submit('x=1');
+    await lab.runFor(100);
+    await lab.offerSnapshot(1);
+    lab.restart(1);
+    await lab.step();
+    expect(lab.view.exception?.remedy).toContain('together with the index and the data of its snapshot');
+  });
+
   test('in a forced timeout is not mistaken for a missing timer', async () => {
     const lab = new ThreadlessLab(writeFiles(createNodeSource('this.onTimer();')));
     expect(await lab.timeOut(1)).toBe('forced timer "election": n1 is down');

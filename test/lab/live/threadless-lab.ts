@@ -105,6 +105,10 @@ export class ThreadlessLab {
     this.#monitor.receive({ kind: 'act', action: 'restart', node });
   }
 
+  async offerSnapshot(node: number): Promise<void> {
+    await this.#send({ kind: 'snapshot', node });
+  }
+
   /** Lists the rows of the diagram, one on each line. */
   get text(): string {
     const { rows } = this.diagram.read();
