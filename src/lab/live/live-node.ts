@@ -14,6 +14,8 @@ export class LiveNode {
   /** The log as the thread has reported it, without the entries that a snapshot covers. */
   reportedLog: NodeState['log'] = [];
   memory: Memory = { fieldsJson: '[]', savedJson: undefined };
+  /** Whether the node had a snapshot when it last changed what is on its disk. */
+  hadSnapshotAtWrite = false;
   /** The exception that has ended the node's thread. A restart clears it. */
   exception: CodeError | undefined;
   threadId: number | undefined;

@@ -10,7 +10,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { findLanguage, type Language } from '../languages.ts';
 import { blameSnapshotIndex, explainRecursion } from '../load/code-error.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
-import { SNAPSHOT_DATA_PREFIX } from '../search/safety.ts';
+import { seemsSnapshot } from '../search/trace.ts';
 import { Breakpoints } from './breakpoints.ts';
 import { HealthWatch } from './health-watch.ts';
 import { findLeader, LiveNode } from './live-node.ts';
@@ -253,6 +253,7 @@ export class Monitor {
 
     const oldViolation = this.#checker.violation;
     this.#checker.check(node, task.event.kind === 'start', report);
+    if (report.savedJson !== undefined) node.hadSnapshotAtWrite = node.state.snapshot !== undefined;
     node.hasStarted = true;
     node.stepCount += 1;
     if (node.state.role === 'leader' && before.role !== 'leader') this.#countEntry();
@@ -276,7 +277,7 @@ export class Monitor {
 
   /** An exception crashes its node, as it would a process. The step's messages never leave, but its writes stay. */
   #finishFailedStep(node: LiveNode, step: Step, stepError: CodeError): void {
-    const { remedy = '' } = concernsSnapshot(step) ? blameSnapshotIndex(stepError) : stepError;
+    const { remedy = '' } = this.#concernsSnapshot(node, step.task) ? blameSnapshotIndex(stepError) : stepError;
     const error = { ...stepError, remedy: `${describePlace(step.task)} ${remedy}`.trimEnd() };
     for (const effect of step.effects) if (effect.kind === 'print') this.#log(node.id, effect.text, 'muted');
     if (!this.#pausesAtAlarm || node.stepCount === 0 || !isException(error)) return this.#listener.onFailure(error);
@@ -289,6 +290,12 @@ export class Monitor {
     this.#takeDown(node);
     this.#recorder.addStep(step, [], { kind: 'exception', lines: [`throws ${message}`, ...place] });
     this.#raiseAlarm('exception');
+  }
+
+  #concernsSnapshot(node: LiveNode, { event, type = '' }: Task): boolean {
+    if (event.kind !== 'message') return event.kind === 'start' ? node.hadSnapshotAtWrite : event.kind === 'snapshot';
+    const { snapshot } = at(this.#nodes, event.from - 1).state;
+    return snapshot !== undefined && seemsSnapshot({ type, json: event.json });
   }
 
   #raiseAlarm(kind: AlarmKind): void {
@@ -333,11 +340,6 @@ export class Monitor {
 /** A breach of a convention and an overflow of the stack are thrown too. Any other limit ends the whole run. */
 function isException({ kind, message }: CodeError): boolean {
   return kind === 'exception' || kind === 'convention' || message === explainRecursion([]).message;
-}
-
-function concernsSnapshot({ task: { event }, before }: Step): boolean {
-  if (event.kind === 'message') return event.json.includes(SNAPSHOT_DATA_PREFIX);
-  return event.kind === 'snapshot' || (event.kind === 'start' && before.snapshot !== undefined);
 }
 
 function isRequest({ kind }: NodeEvent): boolean {

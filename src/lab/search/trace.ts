@@ -136,7 +136,7 @@ export function hasEntry(message: Message | undefined, entry: Entry | undefined)
 }
 
 /** Whether a message seems to carry a snapshot. Its name tells that if the sender has encoded or lost the data. */
-export function seemsSnapshot({ type, json }: Message): boolean {
+export function seemsSnapshot({ type, json }: Pick<Message, 'type' | 'json'>): boolean {
   return json.includes(SNAPSHOT_DATA_PREFIX) || /snap/i.test(type);
 }
 

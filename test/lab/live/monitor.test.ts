@@ -144,6 +144,17 @@ describe('a leader that has kept its election timer', () => {
   });
 });
 
+/** n1 commits a command without n3, and takes a snapshot. */
+async function takeSnapshot(...edits: readonly Edit[]): Promise<ThreadlessLab> {
+  const lab = ThreadlessLab.startEdited([['150 + 150 * this.io.random()', '1e6'], ...edits], 'snapshots.ts', 3);
+  await lab.elect(1);
+  lab.cut([1, 3], [3, 1]);
+  await lab.submit('x=1');
+  await lab.runFor(60);
+  await lab.offerSnapshot(1);
+  return lab;
+}
+
 describe('an exception', () => {
   test('stops the steps below its message, and crashes only its node, which can restart', async () => {
     const lab = ThreadlessLab.startEdited([
@@ -171,16 +182,45 @@ describe('an exception', () => {
     expect(lab.text).toMatch(/n2 start .*\nn2 throws TypeError/);
   });
 
-  test('after a restart from a write without the snapshot names that, and not the placeholder', async () => {
-    const edit: Edit = ['snapshotIndex: this.snapshotIndex, snapshotData: this.snapshotData,', ''];
-    const lab = ThreadlessLab.startEdited([edit], 'snapshots.ts');
-    await lab.elect(1);
-    await lab.submit('x=1');
-    await lab.runFor(100);
-    await lab.offerSnapshot(1);
-    lab.restart(1);
-    await lab.step();
-    expect(lab.view.exception?.remedy).toContain('together with the index and the data of its snapshot');
+  describe('for a log that lacks its placeholder', () => {
+    const SNAPSHOT_REMEDY = 'together with the index and the data of its snapshot';
+
+    test('names the snapshot after a restart from a write without it', async () => {
+      const lab = await takeSnapshot(['snapshotIndex: this.snapshotIndex, snapshotData: this.snapshotData,', '']);
+      lab.restart(1);
+      await lab.step();
+      expect(lab.view.exception?.remedy).toContain(SNAPSHOT_REMEDY);
+    });
+
+    test('names the snapshot at an InstallSnapshot with encoded data', async () => {
+      const lab = await takeSnapshot(
+        ['data: this.snapshotData,', 'data: encodeURIComponent(this.snapshotData),'],
+        ['io.restore(m.data)', 'io.restore(decodeURIComponent(m.data))'],
+        ['this.snapshotIndex = m.lastIndex;', ''],
+      );
+      lab.cut();
+      await lab.runFor(100);
+      expect(lab.view.exception?.remedy).toContain(SNAPSHOT_REMEDY);
+    });
+
+    test('names the placeholder after a restart from a write before the snapshot', async () => {
+      const lab = await takeSnapshot(
+        ['this.snapshotData = data; this.save();', 'this.snapshotData = data;'],
+        ['log: this.log,', 'log: this.log.slice(1),'],
+      );
+      lab.restart(1);
+      await lab.step();
+      expect(lab.view.exception?.remedy).toContain('placeholder');
+    });
+
+    test('names the placeholder at a command that reads like the data of a snapshot', async () => {
+      const edit: Edit = ['splice(index - this.snapshotIndex,', 'splice(index - this.snapshotIndex - 1,'];
+      const lab = ThreadlessLab.startEdited([edit], 'snapshots.ts', 3);
+      await lab.elect(1);
+      await lab.submit('x=state after y');
+      await lab.runFor(60);
+      expect(lab.view.exception?.remedy).toContain('placeholder');
+    });
   });
 
   test('in a forced timeout is not mistaken for a missing timer', async () => {
