@@ -1,6 +1,5 @@
 /** Finds files of this package, wherever it is installed. */
 
-import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { getErrorCode } from '../lib/errors.ts';
 
@@ -13,6 +12,8 @@ const modulePath = meta.url ?? __filename;
  * package.
  */
 export function resolvePackageFile(name: string): URL {
+  // The bundler of a user's program would rewrite calls of an imported `createRequire`.
+  const { createRequire } = process.getBuiltinModule('node:module');
   const ownRequire = createRequire(modulePath);
   try {
     return pathToFileURL(ownRequire.resolve(name));
