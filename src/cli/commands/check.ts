@@ -28,11 +28,13 @@ const SHELL = '/bin/sh';
 const OUT_OF_TIME_TEXT = 'the time ran out while the history was read. Give a larger --budget-ms';
 const OUT_OF_HEAP_TEXT =
   'the history is too large for this heap. Raise --max-old-space-size in NODE_OPTIONS, or record a shorter one';
+const KILLED_TEXT =
+  'the search was killed, as when the system runs out of memory. Free some, or record a shorter history';
 
 const DESCRIPTION = joinParagraphs([
   'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
   'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
-  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget or the heap.',
+  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget or the memory.',
 ]);
 
 const EXAMPLES = {
@@ -86,18 +88,22 @@ async function fetchVerdict(
   using checker = startChecker(deadlineMs - performance.now());
   await once(checker, 'spawn');
   assert(checker.stdin !== null && checker.stderr !== null, 'The checker has no pipes');
-  const ended = Promise.all([text(checker.stderr), once(checker, 'close')]);
+  const errorOutput = text(checker.stderr);
+  const exited = once(checker, 'exit');
+  checker.stdout?.resume();
   // A write fails if the checker has ended early, and its end says why.
   const input = checker.stdin.on('error', () => undefined);
   let readCount = 0;
   let outcome: Verdict | Error | undefined;
   checker.on('message', (message: CheckerMessage) => {
-    if (message.kind !== 'progress') {
+    // A module that NODE_OPTIONS preloads may send messages of its own, and may keep the checker from ending.
+    if (message.kind === 'progress') {
+      readCount = message.readCount;
+      progress.show(message.text);
+    } else if (message.kind === 'malformed' || Object.hasOwn(EXIT_CODES, message.kind)) {
       outcome = message.kind === 'malformed' ? new CommandError('bad_request', message.problem) : message;
-      return;
+      checker.kill('SIGKILL');
     }
-    readCount = message.readCount;
-    progress.show(message.text);
   });
 
   let isFirstChunk = true;
@@ -111,11 +117,12 @@ async function fetchVerdict(
   }
   input.end();
 
-  const [errorText] = await ended;
+  await exited;
   if (outcome instanceof Error) throw outcome;
   if (outcome !== undefined) return outcome;
-  // The system kills a process whose heap is larger than the free memory.
-  if (/out of memory/i.test(errorText) || checker.signalCode === 'SIGKILL') return giveUp(OUT_OF_HEAP_TEXT, readCount);
+  if (checker.signalCode === 'SIGKILL') return giveUp(KILLED_TEXT, readCount);
+  const errorText = await errorOutput;
+  if (/out of memory/i.test(errorText)) return giveUp(OUT_OF_HEAP_TEXT, readCount);
   throw new Error(`The checker has ended with ${checker.signalCode ?? checker.exitCode}: ${errorText}`);
 }
 

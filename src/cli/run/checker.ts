@@ -28,6 +28,10 @@ export type CheckerMessage =
 
 /** Infinity as `budgetMs` means no time limit. */
 export async function runChecker(budgetMs: number, parentPid: number): Promise<void> {
+  // The parent decides whether a signal to the whole job ends the check. Under `nohup`, a hangup does not.
+  for (const signal of ['SIGHUP', 'SIGUSR2']) process.on(signal, () => undefined);
+  // This listener also keeps the process alive until the parent has the verdict, and kills it.
+  process.on('disconnect', () => process.exit());
   try {
     send(await checkInput(budgetMs, parentPid));
   } catch (error) {

@@ -50,6 +50,13 @@ const HARD_HISTORY = parseHistoryScript(
   ].join('\n'),
 );
 
+/** Checks the stale read, with code that runs at the start of the process that searches. */
+function checkWithPreload(code: string): CliProcess['finished'] {
+  writeFileSync(file, formatHistory(STALE_READ_HISTORY));
+  writeFileSync(join(folder, 'preload.cjs'), `if (process.send !== undefined) { ${code} }`);
+  return new CliProcess(['check', file], { cwd: folder, env: { NODE_OPTIONS: '--require ./preload.cjs' } }).finished;
+}
+
 describe('oxide-kv check', () => {
   test('passes a linearizable history', async () => {
     const history = parseHistoryScript('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
@@ -170,6 +177,30 @@ describe('oxide-kv check', () => {
     const result = await new CliProcess(args, { program: 'sh', cwd: folder }).finished;
     expect(result).toMatchObject({ exitStatus: 3, out: expect.stringMatching(/^Undecided: .* this heap/), err: '' });
     expect(readdirSync(folder).filter((name) => name.startsWith('core'))).toEqual([]);
+  });
+
+  test.each([
+    ['a timer', 'setInterval(() => {}, 60_000)'],
+    ['messages of its own', "process.send('started'); process.send({ kind: 'metrics' })"],
+    ['much output', "process.stdout.write('x'.repeat(1_000_000))"],
+    [
+      'a helper that shares its pipes',
+      "require('node:child_process').spawn('sh', ['-c', 'while kill -0 $0; do sleep 1; done', process.ppid], { stdio: [0, 1, 2] })",
+    ],
+  ])('ends with the verdict although a preloaded module has %s', LONG, async (_, code) => {
+    expect(await checkWithPreload(code)).toMatchObject({ exitStatus: 1, out: expect.stringMatching(/^Not linear/) });
+  });
+
+  test.each(['SIGHUP', 'SIGUSR1', 'SIGUSR2'])('without a terminal, survives %s to its job', LONG, async (signal) => {
+    const result = await checkWithPreload(`process.stdin.once('end', () => process.kill(0, '${signal}'))`);
+    expect(result).toMatchObject({ exitStatus: 1, out: expect.stringMatching(/^Not linearizable/), err: '' });
+  });
+
+  test('advises no larger heap if the system has killed the search', LONG, async () => {
+    const { exitStatus, out } = await checkWithPreload("process.kill(process.pid, 'SIGKILL')");
+    expect(exitStatus).toBe(3);
+    expect(out).toMatch(/^Undecided: the search was killed/);
+    expect(out).not.toContain('--max-old-space-size');
   });
 
   test('the time budget includes the wait for the input', async () => {
