@@ -4,6 +4,9 @@ export const SHARD_MARKER_PREFIX = '\0shard\0';
 /** While clusters are being joined, the marker's new value is in its lock (client/sharding/key-locks.ts). */
 export const MARKER_LOCK_PREFIX: string = `\0lock\0${SHARD_MARKER_PREFIX}`;
 
+/** The end of the error with which a node refuses a client that takes its shard for the store. */
+export const SHARD_REMEDY = 'Name all shards, joined with +, as in HOST:PORT+HOST:PORT';
+
 export interface ShardInfo {
   /** It is false between the two phases of the join, and stays so if the joining client dies there. */
   readonly isJoined: boolean;

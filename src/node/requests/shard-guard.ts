@@ -3,9 +3,13 @@
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
-import { MARKER_LOCK_PREFIX, SHARD_MARKER_PREFIX, type ShardInfo, parseShardInfo } from '../../net/shard-marker.ts';
-
-const REMEDY = 'Name all shards, joined with +, as in HOST:PORT+HOST:PORT';
+import {
+  MARKER_LOCK_PREFIX,
+  SHARD_MARKER_PREFIX,
+  SHARD_REMEDY,
+  type ShardInfo,
+  parseShardInfo,
+} from '../../net/shard-marker.ts';
 
 export class ShardGuard {
   readonly #machine: Readonly<StateMachine>;
@@ -35,6 +39,6 @@ export class ShardGuard {
       this.#mustRead = false;
     }
     if (this.#shard === undefined || (mayLag && !this.#shard.isJoined)) return undefined;
-    return createErrorReply('bad_request', `${this.#shard.refusal}. ${REMEDY}`);
+    return createErrorReply('bad_request', `${this.#shard.refusal}. ${SHARD_REMEDY}`);
   }
 }

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import { RemoteTransport } from '../../../src/client/remote-transport.ts';
 import { Cluster, type RemoteClient, connect, sharded } from '../../../src/index.ts';
 import { SHARD_MARKER_PREFIX } from '../../../src/net/shard-marker.ts';
+import { sendAndReadLines } from '../../server/raw-connection.ts';
 import { LONG_TIMEOUT } from '../../support/client-timeouts.ts';
 
 const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
@@ -65,6 +66,58 @@ test('the shard can still be administered', async () => {
   const client = await open(a);
   expect(await client.status()).toMatchObject({ leader: { id: 1 } });
   await expect(client.removeNode(7)).rejects.toMatchObject({ code: 'not_member' });
+});
+
+/** Sends one JSON line to the first shard, and returns the first `count` responses. */
+async function sendLine(request: unknown, count = 1): Promise<readonly unknown[]> {
+  const lines = await sendAndReadLines(Number(a.split(':')[1]), `${JSON.stringify(request)}\n`, count);
+  return lines.map((line): unknown => JSON.parse(line));
+}
+
+const JSON_REFUSAL = {
+  code: 'bad_request',
+  message: expect.stringMatching(
+    /is one of 2 shards.*keys\. JSON lines cannot address shards: .*commands.*connect\(\)/,
+  ),
+};
+
+test.each([
+  { Set: { key: 'k1', value: 'new' } },
+  { Set: { key: 'k1', value: 'new', concurrent: true } },
+  { Get: { key: 'k1' } },
+  { Get: { key: 'azE=', encoding: 'base64', serializable: true } },
+  { Delete: { key: 'k1' } },
+  { Scan: { prefix: '', limit: 10 } },
+  { Cas: { key: 'none', expected: null, value: 'new' } },
+  { Txn: { if: [], then: [{ Set: { key: 'k1', value: 'new' } }] } }, // oxlint-disable-line unicorn/no-thenable
+  { BeginTx: { tx_id: 't', ops: [{ Put: { key: 'k1', value: 'new' } }] } },
+  { DecideTx: { tx_id: 't', decision: { Abort: null } } },
+  { AbortTx: { tx_id: 't' } },
+  { Lock: { name: 'job', ttl_ms: 60_000 } },
+  { Unlock: { name: 'job', token: 1 } },
+  { Watch: { prefix: '' } },
+])('the JSON line %j is refused, and changes nothing', async (request) => {
+  const reader = await open(`etcd://${a}`);
+  const before = await reader.scan('');
+  expect(await sendLine(request)).toMatchObject([JSON_REFUSAL]);
+  expect(await reader.scan('')).toEqual(before);
+});
+
+test('a JSON watch after a past revision ends before its first change', async () => {
+  expect(await sendLine({ Watch: { prefix: '', after: 1 } }, 2)).toMatchObject([{ status: 'ok' }, JSON_REFUSAL]);
+});
+
+test.each(['Status', 'Ready', 'Compact', 'OpenSession'])('the JSON line "%s" still works', async (request) => {
+  expect(await sendLine(request)).toMatchObject([{ status: 'ok' }]);
+});
+
+test("a write through etcd's API to the wrong shard is listed by a scan, but never read", async () => {
+  const [store, first, second] = [await open(`${a}+${b}`), await open(`etcd://${a}`), await open(`etcd://${b}`)];
+  const wrongShard = (await first.get('k1')) === undefined ? first : second;
+  await wrongShard.set('k1', 'stray');
+  expect(await store.getText('k1')).toBe('old');
+  expect(await store.scan('k1')).toHaveLength(2);
+  await wrongShard.delete('k1');
 });
 
 test('sharded() combines such clients, each of which goes on refusing to be used alone', async () => {
