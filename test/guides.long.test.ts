@@ -8,11 +8,12 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { Cluster, connect as connectToStore } from '../src/index.ts';
+import { Cluster, type KeyChange, connect as connectToStore } from '../src/index.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { parseCommandLine } from './cli/parse.ts';
 import {
   PAGES,
+  compileExample,
   maskNumbers,
   expectDocumentedOutput,
   findCodeBlocks,
@@ -120,6 +121,33 @@ describe('the documentation', () => {
     await expect.poll(() => lines.at(-1)).toContain('last');
     expect(lines).toHaveLength(4);
     expect(await client.scan('')).toHaveLength(1);
+  });
+
+  test.each([1, 2, 3, 4, 5])('a program that ends at its change %i resumes its watch without a loss', async (count) => {
+    await using client = cluster.client();
+    const prefix = `orders-${count}/`;
+    const keys = ['a', 'b', 'c', 'd', 'e', 'last'].map((name) => prefix + name);
+    for (const part of [keys.slice(0, 2), keys.slice(2, 5), keys.slice(5)]) {
+      await client.transaction((tx) => part.forEach((key) => tx.set(key, '')));
+    }
+
+    const program = compileExample(findCodeBlocks('resume').join('').replace('orders/', prefix));
+    const handled = new Set<string>();
+    let position: number | undefined;
+    const runUntil = (handledCount: number): unknown =>
+      program({
+        client,
+        loadPosition: () => position,
+        handle: (change: KeyChange) => handled.add(String(change.key)),
+        savePosition(revision: number) {
+          position = revision;
+          if (handled.size === handledCount || handled.has(`${prefix}last`)) throw new Error('The program ends');
+        },
+      });
+    await expect(runUntil(count)).rejects.toThrow('The program ends');
+    await expect(runUntil(Infinity)).rejects.toThrow('The program ends');
+    expect([...handled]).toEqual(keys);
+    await client.clear(prefix);
   });
 
   test('the demo script prints the documented output', async () => {
