@@ -23,7 +23,7 @@ interface ResetOptions {
   readonly client: StoreClient;
   readonly createClient: (options: ClientOptions) => StoreClient;
   /** Calls `Node.endRequests` on all nodes, and resolves with whether it has returned true for any of them. */
-  readonly endRequests: () => Promise<boolean>;
+  readonly endRequests: (keepsReads: boolean) => Promise<boolean>;
   /** Called when the nodes have begun a new cluster, so that they no longer count as wiped. */
   readonly onFounded: () => void;
 }
@@ -44,7 +44,12 @@ export async function resetCluster(options: ResetOptions): Promise<void> {
 
 async function repairAndClear(context: ResetContext): Promise<void> {
   const { cluster, members, client } = context;
-  members.keepVoters(cluster.view());
+  const view = cluster.view();
+  members.keepVoters(view);
+  // A read changes nothing. But one that a fault has held up may have writes waiting behind it on its connection.
+  const keepsReads =
+    view.links.length === 0 &&
+    view.nodes.every(({ state, hardware }) => state === 'running' && hardware.disk === 'healthy');
   const statuses = await endFaults(context);
 
   // A node that still waits to be added has no data to keep.
@@ -60,7 +65,7 @@ async function repairAndClear(context: ResetContext): Promise<void> {
   // An attempt that is under way can outlast a deletion, so the last deletion must follow a moment without any request.
   let hadRequests = true;
   for (let count = 0; hadRequests && count < CLEARINGS_MAX; count++) {
-    hadRequests = await context.endRequests();
+    hadRequests = await context.endRequests(keepsReads);
     // Links keep their order, so the leader has all that a node has forwarded once that node is ready.
     await reconcileUntilReady(context);
     // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.

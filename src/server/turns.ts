@@ -29,6 +29,8 @@ interface Scheduler {
 
 /** Runs the tasks of all connections of a server in the order of their arrival, for a limited time in each turn. */
 export class TurnScheduler implements Scheduler {
+  /** The number of turns in which a task has run. */
+  turnCount = 0;
   readonly #nowMs: () => number;
   /** Holds at most one task for each connection. */
   readonly #waitingTasks: Deque<Task> = new Deque(Infinity);
@@ -52,6 +54,7 @@ export class TurnScheduler implements Scheduler {
     const nowMs = this.#nowMs();
     if (this.#turnEndsAtMs !== undefined) return nowMs < this.#turnEndsAtMs;
     this.#turnEndsAtMs = nowMs + TURN_MS;
+    this.turnCount += 1;
     setImmediate(this.#beginTurn);
     return true;
   }

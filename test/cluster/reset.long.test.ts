@@ -1,4 +1,7 @@
-/** Tests that no write whose call has ended takes effect after `reset()`, whatever fault has held that write back. */
+/**
+ * Tests that no write whose call has ended takes effect after `reset()`, whatever fault has held that write back, and
+ * that reads go on across `reset()`.
+ */
 
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -10,6 +13,7 @@ import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { assert } from '../../src/lib/assert.ts';
 import type { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { runInVirtualTime } from '../client/cluster/virtual-fixture.ts';
+import { sendAndReadLines } from '../server/raw-connection.ts';
 import { sharedCluster } from './support.ts';
 
 type TestedCluster = Pick<ClusterHandle, 'client' | 'isolate' | 'link' | 'node' | 'nodes'>;
@@ -26,6 +30,10 @@ const FAULTS = {
   'slow disks': (cluster) => cluster.nodes.map((node) => node.setDisk('slow')),
   'full disks': (cluster) => cluster.nodes.map((node) => node.setDisk('full')),
 } satisfies Record<string, (cluster: TestedCluster) => unknown>;
+
+function getPort(address: string): number {
+  return Number(address.split(':')[1]);
+}
 
 function createClient(cluster: TestedCluster, options: Parameters<TestedCluster['client']>[0]): StoreClient {
   const client = cluster.client(options);
@@ -100,6 +108,58 @@ describe.each(['channel', 'tcp'] as const)('a real cluster over %s', (transport)
     // By then the link has delivered, and the follower has forwarded again.
     await sleep(1200);
     socket.destroy();
+    await expectEmptyStore(cluster);
+  });
+});
+
+describe('a real cluster with client ports', () => {
+  const getCluster = sharedCluster({ clientPorts: true });
+  const KEY = btoa('key');
+
+  test('fails no read while it is healthy', async () => {
+    const cluster = await getCluster();
+    const readByHttp = async (address: string): Promise<string> =>
+      (await fetch(`http://${address}/v3/kv/range`, { method: 'POST', body: `{"key":"${KEY}"}` })).text();
+    const LINES = '{"Get":{"key":"a"}}\n{"Txn":{"if":[],"then":[{"Get":{"key":"a"}}]}}\n';
+    const readByLines = async (address: string): Promise<string> =>
+      (await sendAndReadLines(getPort(address), LINES, 2)).join();
+    // A node's first transaction also opens its session, which is a write.
+    await Promise.all(cluster.nodes.map(({ client }) => readByLines(client)));
+
+    const resets = { isDone: false };
+    const responses: string[] = [];
+    const polls = cluster.nodes.flatMap(({ client }) =>
+      [readByHttp, readByLines].map(async (read) => {
+        while (!resets.isDone) responses.push(await read(client));
+      }),
+    );
+    for (let i = 0; i < 10; i++) await cluster.reset();
+    resets.isDone = true;
+    await Promise.all(polls);
+    expect(responses.filter((text) => text.includes('has reset'))).toEqual([]);
+  });
+
+  test.each([
+    ['a follower', 2, false],
+    ['the leader', 1, false],
+    ['a node that the test thaws', 1, true],
+  ])('stays empty after writes that waited to be accepted by %s', async (_, id, isThawed) => {
+    const cluster = await getCluster();
+    await cluster.transferLeader(1);
+    const node = cluster.node(id);
+    node.freeze();
+    for (let i = 0; i < 300; i++) {
+      const body = JSON.stringify({ key: btoa(`late/${i}`), value: btoa('1') });
+      const socket = connect(getPort(node.client), '127.0.0.1');
+      socket.end(`POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+      await once(socket, 'finish');
+      socket.destroy();
+    }
+    if (isThawed) node.thaw();
+
+    await cluster.reset();
+    // Connections are accepted in order, so this write follows all the others.
+    await sendAndReadLines(getPort(node.client), '{"Delete":{"key":"last"}}\n');
     await expectEmptyStore(cluster);
   });
 });
