@@ -31,7 +31,7 @@ const EVENT_SECONDS_MAX = 5;
  * The extra time for the first event, which includes starting the worker and compiling the code. That is slow on a busy
  * machine.
  */
-const START_SECONDS_MAX = 25;
+export const START_SECONDS_MAX = 25;
 /**
  * An adapter limits the CPU time of each event itself. The clock is only for an adapter that does not run at all, and
  * must leave room for a busy machine.

@@ -15,10 +15,7 @@ import { Router } from './router.ts';
 const NODE_IDS = [1, 2, 3];
 /** The cluster is watched within this time after the last change of a checked field, if it has a leader. */
 const IDLE_MS = { from: 500, until: 2000 };
-/**
- * A cluster that never comes to rest is given up after this many steps, or after this much real time. The watchdog
- * takes the whole run for one step, so the time must stay well below its limit.
- */
+/** A cluster that never comes to rest is given up after this many steps, or after this much real time. */
 const STEPS_MAX = 3000;
 const REAL_MS_MAX = 2000;
 /** By Figure 2, these fields and arguments rest in an idle cluster, so a node that keeps changing them has a bug. */

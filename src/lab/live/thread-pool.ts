@@ -9,7 +9,7 @@ import { type Build, compile } from '../adapters/compile.ts';
 import { needsAdapter } from '../languages.ts';
 import { type Location, OUT_OF_MEMORY_ERROR } from '../load/code-error.ts';
 import type { CodeError, NodeEvent } from '../protocol.ts';
-import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX } from '../run-lab.ts';
+import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX, START_SECONDS_MAX } from '../run-lab.ts';
 import type { Threads } from './monitor.ts';
 import type { StepReport } from './node-runner.ts';
 import type { MonitorConfig } from './protocol.ts';
@@ -22,7 +22,8 @@ const MEMORY_BYTES_MAX = 1536 * 2 ** 20;
 interface Thread {
   readonly worker: Worker;
   readonly cells: Int32Array;
-  /** For how long the present step has been running, and in which loop it was last seen. */
+  /** The step that the watchdog has last seen, for how long it has been running, and in which loop it was last seen. */
+  busyStep: number;
   busyMs: number;
   slowLoop: Location | undefined;
 }
@@ -85,8 +86,12 @@ export class ThreadPool implements Threads {
     const busyMsMax = 1000 * silenceSeconds + BUSY_MS_PER_ENTRY * this.#entryCount;
     const threads = [...this.#threads.values()];
     for (const thread of threads) {
-      if (Atomics.load(thread.cells, CELL.isBusy) === 1) thread.busyMs += intervalMs;
-      if (thread.busyMs > busyMsMax) this.#failWhileStuck(thread, silenceError);
+      const busyStep = Atomics.load(thread.cells, CELL.busyStep);
+      thread.busyMs = busyStep !== 0 && busyStep === thread.busyStep ? thread.busyMs + intervalMs : 0;
+      thread.busyStep = busyStep;
+      // The first step of a thread also loads the code.
+      const loadMsMax = busyStep === 1 ? 1000 * START_SECONDS_MAX : 0;
+      if (thread.busyMs > busyMsMax + loadMsMax) this.#failWhileStuck(thread, silenceError);
     }
     const slowThread = threads.find(({ slowLoop }) => slowLoop !== undefined);
     if (process.memoryUsage.rss() > MEMORY_BYTES_MAX) this.#failWhileStuck(slowThread, OUT_OF_MEMORY_ERROR);
@@ -107,16 +112,14 @@ export class ThreadPool implements Threads {
       workerData: { ...shared, id, peers, stateFile, cells } satisfies ThreadConfig,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
     });
-    const thread: Thread = { worker, cells, busyMs: 0, slowLoop: undefined };
+    const thread: Thread = { worker, cells, busyStep: 0, busyMs: 0, slowLoop: undefined };
     this.#threads.set(id, thread);
 
     worker.on('error', (error) => this.#failWhileStuck(thread, explainExit(inspect(error))));
     worker.on('message', (output: ThreadOutput) => {
       if ('failure' in output) return this.#onFailure(output.failure);
       thread.slowLoop = 'slowLoop' in output ? output.slowLoop : undefined;
-      if ('slowLoop' in output) return;
-      thread.busyMs = 0;
-      onReport(output);
+      if (!('slowLoop' in output)) onReport(output);
     });
     return worker.threadId;
   }

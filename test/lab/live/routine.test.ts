@@ -3,7 +3,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { NodeRunner } from '../../../src/lab/live/node-runner.ts';
 import { findRoutine } from '../../../src/lab/live/routine.ts';
-import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
 import { type Edit, readSource } from '../fixtures.ts';
 import { writeFiles } from '../student-files.ts';
 
@@ -22,7 +21,7 @@ test('an index that a bug moves at every heartbeat is no routine, in a field or 
   });
 });
 
-test('slow steps end the run long before the watchdog takes their sum for one step that hangs', () => {
+test('slow steps end the run, so that the student does not wait long for the cluster', () => {
   const runner = createRunner();
   let nowMs = 0;
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
@@ -31,5 +30,5 @@ test('slow steps end the run long before the watchdog takes their sum for one st
     nowMs += 50;
     return runner.run(id, event);
   });
-  expect(nowMs).toBeLessThan((1000 * OWN_LIMITS.silenceSeconds) / 2);
+  expect(nowMs).toBeLessThan(2500);
 });
