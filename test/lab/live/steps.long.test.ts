@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
+import type { ClusterSummary } from '../../../src/dashboard/state/dashboard-state.ts';
 import { isObservable } from '../../../src/lab/live/breakpoints.ts';
 import { RECORDS_MAX } from '../../../src/lab/live/protocol.ts';
 import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
@@ -14,6 +15,7 @@ import { SteppedLab } from './stepped-lab.ts';
 
 const ELECT_N1 = ['timeout n1', 'run until leader', 'step', 'step'];
 const VOTES_TWICE: Edit = ['&& isFree ', ''];
+const REFUSES_ALL: Edit = ['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex + 1]?.term'];
 /** No election begins unless it is forced, however busy the machine is. */
 const NEVER_TIMES_OUT: Edit = ['150 + 150 * this.io.random()', '1e9'];
 
@@ -155,6 +157,23 @@ test('the header is DEGRADED while a follower lacks a committed entry, or cannot
   expect(await readHealth('cut n2>n1')).toBe('DEGRADED');
   expect(await readHealth('heal', 'slow n1>n5 1s', 'set x 1', 'run until write committed')).toBe('DEGRADED');
   expect(await readHealth('run until copies 5')).toBe('HEALTHY');
+});
+
+test('the header is DEGRADED once the leader has held an entry for two seconds that the followers refuse', async () => {
+  const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT, REFUSES_ALL, ['return this.replicate(from);', 'return;']]);
+  const readSummary = async (...commands: readonly string[]): Promise<ClusterSummary> => {
+    await lab.run(...commands);
+    return lab.source.read().summary;
+  };
+  await lab.run(...ELECT_N1, 'run until term 9 within 3s', 'set x 1');
+  expect(await readSummary('run until term 9 within 1900ms')).toMatchObject({ health: 'HEALTHY', outcome: undefined });
+
+  const text = expect.stringContaining('n2 n3 n4 n5 lack entries that the leader has held for over 2 s.');
+  expect(await readSummary('run until term 9 within 200ms')).toMatchObject({ health: 'DEGRADED', outcome: { text } });
+  expect(await readSummary('resume')).toMatchObject({ health: 'DEGRADED', outcome: { text } });
+  expect(await readSummary('timeout n2', 'run until leader n2', 'run until term 9 within 100ms')).toMatchObject({
+    health: 'HEALTHY',
+  });
 });
 
 test('a violation before the last thread has started still shows the cluster', async () => {
