@@ -11,12 +11,20 @@ const SAVED_DEPTH_MAX = 4;
 /** A list of objects that is too long for one value is listed item by item, if it has at most this many. */
 const LISTED_ITEMS_MAX = 6;
 const NUMBER_KEY_PATTERN = /\[(n?\d+)\]/;
+/**
+ * The indexes of Figure 2 that the lab does not check, as students name them. `next` and `match` count only as whole
+ * names, because a deadline may be called `nextHeartbeat`.
+ */
+const INDEX_NAME_PATTERN =
+  /(?<perPeer>(?:next|match)(?:index|indices|idx)|(?:^|\.)(?:next|match)(?:ed)?(?:\.|$))|lastapplied|prev(?:log)?(?:index|term)|leadercommit/;
 
 /** A change of a field such as `nextIndex[n2]`. A field that is new lacks `before`, and one that is gone `after`. */
 export interface FieldChange {
   readonly path: string;
   readonly before: string | undefined;
   readonly after: string | undefined;
+  /** Whether a step leaves the change out, unless it has no other to show. */
+  readonly isRoutine?: boolean;
 }
 
 /** The node whose fields these are, which tells whether the keys of a map are the ids of its peers. */
@@ -32,6 +40,13 @@ export function stripKeys(path: string): string {
 /** Spells the name of a field alike in all languages. */
 export function normalizeName(name: string): string {
   return name.replaceAll('_', '').toLowerCase();
+}
+
+/** Tells whether a path names an index of Figure 2, and whether a leader has that index for each peer. */
+export function classifyIndex(path: string): 'perPeer' | 'single' | undefined {
+  const match = INDEX_NAME_PATTERN.exec(normalizeName(stripKeys(path)));
+  if (match === null) return undefined;
+  return match.groups?.['perPeer'] === undefined ? 'single' : 'perPeer';
 }
 
 export function listFieldChanges(beforeJson: string, afterJson: string, owner: Owner): readonly FieldChange[] {
@@ -71,6 +86,11 @@ export function formatFieldChanges(changes: readonly FieldChange[]): readonly st
   });
 }
 
+/** Names the fields that have changed, without their keys and values. */
+export function listChangedNames(changes: readonly FieldChange[]): readonly string[] {
+  return [...new Set(changes.map(({ path }) => makePrintable(path.replaceAll(/(?!^)\[[^\]]*\]/g, ''))))];
+}
+
 /** Lists what differs on the disk, such as `votedFor=2` or `log[3…]=[a²]`. */
 export function listSavedChanges(beforeJson: string | undefined, afterJson: string): readonly string[] {
   return beforeJson === afterJson ? [] : compareSaved('', parseSaved(beforeJson), parseSaved(afterJson), 0);
@@ -103,7 +123,7 @@ function isKeyedByPeers(path: string, items: readonly Item[], { peers }: Owner):
   const ids = new Set(items.map(([key]) => Number(key)));
   const highestId = peers.length + 1;
   if (![...ids].every((id) => id >= 0 && id <= highestId) || (ids.has(0) && !ids.has(highestId))) return false;
-  return peers.every((id) => ids.has(id)) || /(?:^|\.)(?:next|match)|vote|ballot/i.test(path);
+  return peers.every((id) => ids.has(id)) || classifyIndex(path) === 'perPeer' || /vote|ballot/i.test(path);
 }
 
 function joinPath(path: string, key: string, isPeer: boolean): string {

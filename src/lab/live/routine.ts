@@ -1,12 +1,12 @@
 /**
  * Finds out what a student's nodes change even while their cluster is idle, such as a count of ticks, a random deadline
- * or the serial number of a request. Steps leave that out. It must be known before the first step is drawn, so a small
- * cluster first runs unseen, in virtual time.
+ * or the serial number of a request. Steps leave out its values. It must be known before the first step is drawn, so a
+ * small cluster first runs unseen, in virtual time.
  */
 
 import { at } from '../../lib/assert.ts';
 import type { NodeEvent } from '../protocol.ts';
-import { listFieldChanges, normalizeName, stripKeys } from './field-text.ts';
+import { classifyIndex, listFieldChanges, stripKeys } from './field-text.ts';
 import { LiveNode } from './live-node.ts';
 import { compareTasks, type Task } from './mailbox.ts';
 import type { StepReport } from './node-runner.ts';
@@ -18,8 +18,6 @@ const IDLE_MS = { from: 500, until: 2000 };
 /** A cluster that never comes to rest is given up after this many steps, or after this much real time. */
 const STEPS_MAX = 3000;
 const REAL_MS_MAX = 2000;
-/** By Figure 2, these fields and arguments rest in an idle cluster, so a node that keeps changing them has a bug. */
-const RESTING_NAME_PATTERN = /nextindex|matchindex|lastapplied|prev(?:log)?(?:index|term)|leadercommit/;
 const NUMBER_MEMBER_PATTERN = /"(\w{1,40})":(-?[\d.]+)/g;
 
 export interface Routine {
@@ -65,8 +63,9 @@ export function findRoutine(run: (id: number, event: NodeEvent) => StepReport): 
   return routine;
 }
 
+/** The indexes of Figure 2 rest in an idle cluster, so a node that keeps changing one has a bug. */
 function isResting(name: string): boolean {
-  return RESTING_NAME_PATTERN.test(normalizeName(name));
+  return classifyIndex(name) !== undefined;
 }
 
 /** Compares a message with the previous one of its link and type, and takes its place in `lastMessages`. */

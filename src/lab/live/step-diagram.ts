@@ -6,7 +6,7 @@
 import type { MessageDiagram } from '../../dashboard/state/message-log.ts';
 import { formatPeers, type MessageRow, MessageRows } from '../../dashboard/state/message-rows.ts';
 import { at } from '../../lib/assert.ts';
-import { type FieldChange, formatFieldChanges } from './field-text.ts';
+import { type FieldChange, formatFieldChanges, listChangedNames } from './field-text.ts';
 import { type Arrow, RECORDS_MAX, type StepNote, type StepRecord, type TrafficUpdate } from './protocol.ts';
 import { abridge, NO_CHANGE, NO_SAVED_CHANGE } from './step-text.ts';
 
@@ -139,18 +139,26 @@ function drawNotes(atMs: number, alike: readonly Outcome[]): readonly MessageRow
   const { node, notes } = at(alike, 0);
   const subject = alike.length === 1 ? '' : `${formatPeers(alike.map((each) => each.node))} `;
   return notes.map(({ text: checkedText, tone, calls = '' }, position) => {
-    const result = addChanges(checkedText, describeSharedChanges(alike, position));
-    const text = `${subject}${result}${calls === '' ? '' : ` · ${calls}`}`;
+    const changesText = describeSharedChanges(alike, position, (changes) =>
+      formatFieldChanges(changes.filter(({ isRoutine }) => isRoutine !== true)),
+    );
+    const hasNoNews = checkedText.endsWith(NO_CHANGE) && changesText === '';
+    const namesText = hasNoNews ? describeSharedChanges(alike, position, listChangedNames) : '';
+    const text = subject + joinResult(checkedText, calls, namesText === '' ? changesText : `changes ${namesText}`);
     const onlySetsTimers = calls.split(', ').every((call) => isEmptyCall(call) || call.startsWith('sets '));
-    const isMinor = tone === 'action' || (result.endsWith(NO_CHANGE) && onlySetsTimers);
+    const isMinor = tone === 'action' || (hasNoNews && onlySetsTimers);
     return { kind: 'note', atMs, node: subject === '' ? node : 0, text, tone, isMinor };
   });
 }
 
 /** Lists the changes of the other fields for a shared note. One that only some of the nodes have made names them. */
-function describeSharedChanges(alike: readonly Outcome[], position: number): string {
+function describeSharedChanges(
+  alike: readonly Outcome[],
+  position: number,
+  format: (changes: readonly FieldChange[]) => readonly string[],
+): string {
   const changes = alike.flatMap(({ node, notes }) =>
-    formatFieldChanges(notes[position]?.fieldChanges ?? []).map((text) => ({ node, text })),
+    format(notes[position]?.fieldChanges ?? []).map((text) => ({ node, text })),
   );
   const texts = [...Map.groupBy(changes, ({ text }) => text)].map(([text, copies]) =>
     copies.length === alike.length ? text : `${formatPeers(copies.map(({ node }) => node))}: ${text}`,
@@ -166,11 +174,12 @@ function isEmpty({ text, calls }: StepNote): boolean {
   return text === NO_CHANGE && isEmptyCall(calls);
 }
 
-function addChanges(result: string, changesText: string): string {
-  if (changesText === '') return result;
-  return result.endsWith(NO_CHANGE)
-    ? `${result.slice(0, -NO_CHANGE.length)}→ ${changesText}`
-    : `${result}, ${changesText}`;
+/** The other fields come last, because a small terminal cuts off the end, and only they are also in the details. */
+function joinResult(checkedText: string, calls: string, changesText: string): string {
+  const rest = [calls, changesText].filter((text) => text !== '').join(' · ');
+  if (changesText !== '' && checkedText.endsWith(NO_CHANGE))
+    return `${checkedText.slice(0, -NO_CHANGE.length)}→ ${rest}`;
+  return rest === '' ? checkedText : `${checkedText} · ${rest}`;
 }
 
 /**

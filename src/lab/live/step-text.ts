@@ -88,7 +88,7 @@ export function describePlace(task: Task): string {
   return `It happened on n${task.node}, at ${event}.`;
 }
 
-/** Leaves out what changes in an idle cluster too, and what only repeats the change of a checked field. */
+/** Marks as routine what changes in an idle cluster too, and what only repeats the change of a checked field. */
 function listOtherChanges(step: Step, context: StepContext): readonly FieldChange[] {
   const { before, after, memoryBefore, memoryAfter } = step;
   const checkedNames = (['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'] as const).filter(
@@ -101,7 +101,8 @@ function listOtherChanges(step: Step, context: StepContext): readonly FieldChang
       .split('.')
       .some((name) => toldNames.has(name));
   return listFieldChanges(memoryBefore.fieldsJson, memoryAfter.fieldsJson, context)
-    .filter(({ path }) => !isTold(path) && !isRoutineField(context.routine, path))
+    .map((change) => ({ ...change, isRoutine: isTold(change.path) || isRoutineField(context.routine, change.path) }))
+    .toSorted((a, b) => Number(a.isRoutine) - Number(b.isRoutine))
     .slice(0, FIELD_CHANGES_MAX);
 }
 

@@ -75,12 +75,35 @@ describe('a step', () => {
     expect(lab.view.inspectedNode?.lists?.[0]).toContainEqual(['patience', expect.any(String)]);
   });
 
+  test('names the fields that change by routine only if it has changed nothing else', async () => {
+    const lab = ThreadlessLab.startEdited([
+      ['onMessage(from: number, m: Message) {', 'seen = { count: 0 }; onMessage(from, m) { this.seen.count += 1;'],
+    ]);
+    await lab.elect(1);
+    expect(lab.text.split('\n').filter((row) => row.includes('seen'))).toEqual([
+      'n1 → changes seen.count',
+      'n2 n3 n4 n5 → sets "election" · changes seen.count',
+      'n1 → changes seen.count',
+    ]);
+    expect(lab.diagram.read().rows.at(-1)).toMatchObject({ text: '→ changes seen.count', isMinor: true });
+  });
+
+  test('names a field whose changes cancel out in a shared row', async () => {
+    const lab = ThreadlessLab.startEdited([
+      ['votes = new Set<number>();', 'votes = new Set<number>(); isOdd = false;'],
+      ['if (!m.success) {', 'if (++replyCount <= 4) this.isOdd = !this.isOdd; if (!m.success) {'],
+      ['export default', 'let replyCount = 0; export default'],
+    ]);
+    await lab.elect(1);
+    expect(lab.text).toMatch(/\nn1 → changes isOdd$/);
+  });
+
   test('keeps nodes in one row although their other fields differ', async () => {
     const lab = ThreadlessLab.startEdited([
       ['this.currentTerm = term;', 'this.currentTerm = term; this.isEven = this.io.id % 2 === 0;'],
     ]);
     await lab.elect(1);
-    expect(lab.text).toContain('n2 n3 n4 n5 → term 1, votedFor n1, n2 n4: isEven true, n3 n5: isEven false');
+    expect(lab.text).toMatch(/n2 n3 n4 n5 → term 1, votedFor n1 .* · n2 n4: isEven true, n3 n5: isEven false/);
   });
 
   test('includes what a node sends from its outbox a moment later', async () => {
@@ -163,7 +186,7 @@ describe('an exception', () => {
     await lab.timeOut(1);
     expect(await lab.runUntil('leader')).toBe('stopped at the exception');
     expect(lab.text).toMatch(
-      /n1>n3 RequestVote.*\nn3 → currentTerm 0 → 1 .*\nn3 throws TypeError.*\nn3 at raft.ts:\d+: .*log\[9\].term;$/,
+      /n1>n3 RequestVote.*\nn3 → .* · currentTerm 0 → 1\nn3 throws TypeError.*\nn3 at raft.ts:\d+: .*log\[9\].term;$/,
     );
     expect(lab.view.exception?.remedy).toMatch(/^It happened on n3, at RequestVote term=1 .* from n1\.$/);
     expect(lab.view.nodes.map(({ hasThrown }) => hasThrown)).toEqual([false, false, true, false, false]);

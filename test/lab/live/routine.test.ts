@@ -21,6 +21,20 @@ test('an index that a bug moves at every heartbeat is no routine, in a field or 
   });
 });
 
+test('such an index may have a short name, but a deadline whose name begins like it is routine', () => {
+  const runner = createRunner(
+    ['lastApplied = 0;', 'lastApplied = 0; next = {}; progress = {}; match_idx = 0; nextDeadline = 0;'],
+    [
+      'this.advanceCommitIndex();',
+      `this.next[from] = this.match_idx = ++this.nextDeadline;
+      this.progress[from] = { Match: this.nextDeadline, nextProbe: this.nextDeadline };`,
+    ],
+  );
+  expect(findRoutine((id, event) => runner.run(id, event)).fields).toEqual(
+    new Set(['nextDeadline', 'progress.nextProbe']),
+  );
+});
+
 test('slow steps end the run, so that the student does not wait long for the cluster', () => {
   const runner = createRunner();
   let nowMs = 0;

@@ -27,11 +27,11 @@ describe('a step', () => {
     expect(lab.listRows().join('\n')).toMatchInlineSnapshot(`
       "n1 n2 n3 n4 n5 start → follower, term 0 · sets "election"
       n1 is forced to time out
-      n1 timer "election" is forced to fire → candidate, term 1, votedFor n1, votes {} → {1} · persists currentTerm=1 votedFor=1 log=[∅⁰], sets "election"
+      n1 timer "election" is forced to fire → candidate, term 1, votedFor n1 · persists currentTerm=1 votedFor=1 log=[∅⁰], sets "election" · votes {} → {1}
       n1>n2,n3,n4,n5 RequestVote term=1 lastLogIndex=0 lastLogTerm=0
       n2 n3 n4 n5 → term 1, votedFor n1 · persists currentTerm=1 votedFor=1 log=[∅⁰], sets "election"
       n2,n3,n4,n5>n1 RequestVoteReply term=1 voteGranted=true
-      n1 → leader, votes {1} → {1 2 3}, nextIndex[n2 n3 n4 n5] 1, matchIndex[n2 n3 n4 n5] 0 · clears "election", sets "heartbeat"
+      n1 → leader · clears "election", sets "heartbeat" · votes {1} → {1 2 3}, nextIndex[n2 n3 n4 n5] 1, matchIndex[n2 n3 n4 n5] 0
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=0 prevLogTerm=0 entries=[] leaderCommit=0
       n2 n3 n4 n5 → no visible change · sets "election"
       n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=0
@@ -40,10 +40,10 @@ describe('a step', () => {
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=0 prevLogTerm=0 entries=[x=1¹] leaderCommit=0
       n2 n3 n4 n5 → appends [x=1¹] at 1 · persists log[1…]=[x=1¹], sets "election"
       n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=1
-      n1 → commitIndex 1, nextIndex[n2 n3 n4 n5] 1 → 2, matchIndex[n2 n3 n4 n5] 0 → 1, lastApplied 0 → 1 · applies x=1
+      n1 → commitIndex 1 · applies x=1 · nextIndex[n2 n3 n4 n5] 1 → 2, matchIndex[n2 n3 n4 n5] 0 → 1, lastApplied 0 → 1
       n1 timer "heartbeat" fires → no visible change · sets "heartbeat"
       n1>n2,n3,n4,n5 AppendEntries term=1 prevLogIndex=1 prevLogTerm=1 entries=[] leaderCommit=1
-      n2 n3 n4 n5 → commitIndex 1, lastApplied 0 → 1 · sets "election", applies x=1
+      n2 n3 n4 n5 → commitIndex 1 · sets "election", applies x=1 · lastApplied 0 → 1
       next n2,n3,n4,n5>n1 AppendEntriesReply term=1 success=true matchIndex=1"
     `);
     expect(await lab.run('step', 'step')).toMatch(/^nothing happened between the nodes in \d+m?s/);
