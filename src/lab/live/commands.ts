@@ -14,7 +14,8 @@ import { type Language, spell } from '../languages.ts';
 import type { Stage } from '../protocol.ts';
 import { checkIsObservable } from './breakpoints.ts';
 import type { LiveCluster } from './cluster.ts';
-import type { Control, LiveNodeView } from './protocol.ts';
+import { type Move, MoveRecorder } from './moves.ts';
+import type { Control, ControlResult, LiveNodeView } from './protocol.ts';
 
 /** A leader may collect commands before it appends them, but hardly for this long. */
 const APPEND_MS_MAX = 2000;
@@ -24,9 +25,10 @@ export const LAB_CONTROLS: Controls = {
   commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
   commandNames: [
     ...'crash restart freeze thaw isolate rejoin partition heal cut slow lossy'.split(' '),
-    ...'set get load snapshot pause step resume run timeout'.split(' '),
+    ...'set get load snapshot pause step resume run timeout reload'.split(' '),
   ],
   commandHelp: [
+    ['reload', 'run your saved code'],
     ...STORE_CONTROLS.commandHelp.filter(([syntax]) =>
       /^(set|run|timeout|crash|partition|cut|slow|lossy) /.test(syntax),
     ),
@@ -36,6 +38,7 @@ export const LAB_CONTROLS: Controls = {
 };
 
 export class LiveCommands {
+  readonly moves: MoveRecorder = new MoveRecorder();
   readonly #cluster: LiveCluster;
   readonly #timeline: Timeline;
   readonly #language: Language | undefined;
@@ -57,12 +60,33 @@ export class LiveCommands {
   async run(command: string, onWait?: () => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command, {});
     if (parsed.kind === 'error') return { failure: parsed.message };
+    return await this.make({ command, action: parsed.action }, onWait);
+  }
+
+  /** Makes a move, and records it if it changes the cluster. */
+  async make({ command, action: wantedAction, advancesMax }: Move, onWait?: () => void): Promise<CommandOutcome> {
     try {
-      const action = resolveLeader(parsed.action, this.#cluster.view.leader);
-      const control = this.#toControl(action);
-      if (control === undefined) return { action, response: this.#perform(action) ?? '' };
+      const action = resolveLeader(wantedAction, this.#cluster.view.leader);
+      const control = this.#toControl(action, advancesMax);
+      if (control === undefined) {
+        const response = this.#perform(action) ?? '';
+        // The load sends nothing in a pause.
+        if (action.kind !== 'workload') this.moves.add({ command, action });
+        return { action, response };
+      }
+
       if (control.kind === 'runUntil') onWait?.();
-      return { action, response: await this.#cluster.control(control) };
+      if (control.kind === 'resume') this.moves.noteFreeRun();
+      const pendingResult = this.#cluster.control(control);
+      this.moves.add(
+        pendingResult.then(
+          (result) => completeMove({ command, action }, result),
+          () => undefined,
+        ),
+      );
+      const { text, isFailure } = await pendingResult;
+      if (isFailure) throw new Error(text);
+      return { action, response: text };
     } catch (error) {
       return { failure: `${command} failed: ${getErrorMessage(error)}` };
     }
@@ -74,20 +98,20 @@ export class LiveCommands {
   }
 
   /** Returns undefined unless the action concerns the cluster's time. */
-  #toControl(action: Action): Control | undefined {
+  #toControl(action: Action, advancesMax: number | undefined): Control | undefined {
     const { kind } = action;
     const { pause } = this.#cluster;
     if (kind === 'pause' || kind === 'resume') {
       checkPauseChange(kind, { isPaused: pause !== undefined, isStepping: pause === 'stepping' });
       return { kind };
     }
-    if (kind === 'step') return { kind };
+    if (kind === 'step') return { kind, advancesMax };
     if (kind === 'timeout') return { kind, node: this.#getNode(action.node).id };
     if (kind !== 'runFor' || action.until === undefined) return undefined;
 
     checkIsObservable(action.until);
     for (const id of action.until.nodeIds) this.#getNode(id);
-    return { kind: 'runUntil', condition: action.until.text, limitMs: action.ms };
+    return { kind: 'runUntil', condition: action.until.text, limitMs: action.ms, advancesMax };
   }
 
   #perform(action: Action): string | void {
@@ -189,4 +213,11 @@ export class LiveCommands {
     if (node === undefined) throw createUnknownNodeError(id);
     return node;
   }
+}
+
+/** Adds what a repetition must know about a control. Returns undefined if the control has changed nothing. */
+function completeMove(move: Move, { isFailure, progress }: ControlResult): Move | undefined {
+  if (move.action.kind === 'timeout') return isFailure ? undefined : move;
+  if (progress.advanceCount === 0) return undefined;
+  return { ...move, advancesMax: progress.isCutShort ? progress.advanceCount : Infinity, hasFailed: isFailure };
 }

@@ -14,6 +14,7 @@ export class MonitorProcess {
   #monitor: Monitor | undefined;
   #failure: CodeError | undefined;
   #isSending = false;
+  #hasPublished = false;
 
   constructor(config: MonitorConfig) {
     this.#config = config;
@@ -55,7 +56,9 @@ export class MonitorProcess {
   }
 
   #publish(): void {
-    const output: MonitorOutput = { update: this.#monitor?.takeUpdate(), failure: this.#failure };
+    const textByPath = this.#hasPublished ? undefined : this.#threads.textByPath;
+    const output: MonitorOutput = { update: this.#monitor?.takeUpdate(), textByPath, failure: this.#failure };
+    this.#hasPublished = true;
     this.#isSending = true;
     // After a failure, the process ends without waiting for the parent, which may be suspended.
     process.send?.(output, undefined, undefined, () => {

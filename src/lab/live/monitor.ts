@@ -87,7 +87,7 @@ export class Monitor {
 
   /** Starts the nodes. */
   constructor(
-    { path, pauseMode, nodeIds, optionalStages, routine }: MonitorConfig & Omit<LoadReport, 'snapshot'>,
+    { path, pauseMode, nodeIds, seed, optionalStages, routine }: MonitorConfig & Omit<LoadReport, 'snapshot'>,
     threads: Threads,
     listener: MonitorListener,
   ) {
@@ -105,7 +105,7 @@ export class Monitor {
     const mailboxes = nodes.map(({ mailbox }) => mailbox);
     const scheduler = new Scheduler(mailboxes, (task) => this.#deliver(task), pauseMode === 'atStart');
     this.#scheduler = scheduler;
-    this.#router = new Router(mailboxes);
+    this.#router = new Router(mailboxes, seed);
     this.#checker = new StepChecker(nodes, language, (node, text, tone) => this.#log(node, text, tone));
     this.#recorder = new StepRecorder(nodes, scheduler, language, routine);
     this.#stepper = new Stepper({ nodes, scheduler, recorder: this.#recorder, breakpoints: this.#breakpoints });
@@ -156,11 +156,12 @@ export class Monitor {
     if (control.kind === 'inspect') this.#inspectedId = control.node;
     else this.#releaseHeldSteps();
     if (control.kind === 'timeout') this.#healthWatch.forgetElections();
+    const progress = { advanceCount: 0, isCutShort: false };
     try {
-      const text = control.kind === 'inspect' ? '' : await this.#stepper.control(control);
-      this.#results.push({ id, text, isFailure: false });
+      const text = control.kind === 'inspect' ? '' : await this.#stepper.control(control, progress);
+      this.#results.push({ id, text, isFailure: false, progress });
     } catch (error) {
-      this.#results.push({ id, text: getErrorMessage(error), isFailure: true });
+      this.#results.push({ id, text: getErrorMessage(error), isFailure: true, progress });
     }
     this.#listener.onResult();
   }
@@ -204,17 +205,30 @@ export class Monitor {
     const { id, mailbox } = node;
     node.hasStarted = false;
     node.exception = undefined;
-    node.threadId = this.#threads.start(id, (report) => {
-      // Nothing is shown before all nodes have started, so the user could never release a first step.
-      if (this.#heldSteps === undefined || node.stepCount === 0) this.#finishStep(node, report);
-      else this.#heldSteps.push(() => this.#finishStep(node, report));
-    });
+    node.threadId = this.#threads.start(id, (report) => this.#takeReport(node, report));
 
     // A thread makes its own first event, from the file that it has persisted.
     const { nowMs } = this.#scheduler;
     const event = { kind: 'start', peers: [], savedState: undefined } as const;
     mailbox.status = 'running';
     mailbox.current = { node: id, event, createdAtMs: nowMs, dueMs: nowMs };
+  }
+
+  #takeReport(node: LiveNode, report: StepReport): void {
+    // Threads that start together report in any order. A pause takes them by their ids, so that it can be repeated.
+    const task = node.mailbox.current;
+    const isOrdered = this.#scheduler.isPaused && isStarting(node);
+    const earlierNode = isOrdered ? this.#nodes.slice(0, node.id - 1).find(isStarting) : undefined;
+    if (earlierNode !== undefined) {
+      void earlierNode.mailbox
+        .waitForStep()
+        .then(() => node.mailbox.current === task && this.#takeReport(node, report));
+      return;
+    }
+
+    // Nothing is shown before all nodes have started, so the user could never release a first step.
+    if (this.#heldSteps === undefined || node.stepCount === 0) this.#finishStep(node, report);
+    else this.#heldSteps.push(() => this.#finishStep(node, report));
   }
 
   #countEntry(): void {
@@ -340,6 +354,10 @@ export class Monitor {
 /** A breach of a convention and an overflow of the stack are thrown too. Any other limit ends the whole run. */
 function isException({ kind, message }: CodeError): boolean {
   return kind === 'exception' || kind === 'convention' || message === explainRecursion([]).message;
+}
+
+function isStarting({ mailbox }: LiveNode): boolean {
+  return mailbox.current?.event.kind === 'start';
 }
 
 function isRequest({ kind }: NodeEvent): boolean {

@@ -32,13 +32,19 @@ export class NodeRunner {
   /** This is known after the first start. */
   optionalStages: readonly Stage[] = [];
   readonly #program: StudentProgram;
-  readonly #random = new Random(String(Math.random()));
+  readonly #random: Random;
   readonly #studentNodes = new Map<number, object>();
   readonly #reported = new Map<number, Reported>();
   #adapterFieldsJson: string | undefined;
 
   /** @param build the compiled node, if it needs an adapter */
-  constructor(path: string, build: Build | undefined, options: NonNullable<Parameters<typeof loadProgram>[1]>) {
+  constructor(
+    path: string,
+    build: Build | undefined,
+    options: NonNullable<Parameters<typeof loadProgram>[1]>,
+    seed = '',
+  ) {
+    this.#random = new Random(seed);
     this.#program =
       build === undefined
         ? loadProgram(path, { ...options, onConstruct: (id, node) => this.#studentNodes.set(id, node) })

@@ -11,7 +11,7 @@ import type { Breakpoints } from './breakpoints.ts';
 import { forceTimeout } from './forced-timeout.ts';
 import { findLeader, type LiveNode } from './live-node.ts';
 import { isShortTimer, type Task } from './mailbox.ts';
-import type { Control } from './protocol.ts';
+import type { Control, Progress } from './protocol.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { StepRecorder } from './step-recorder.ts';
 
@@ -28,12 +28,20 @@ interface StepperParts {
   readonly breakpoints: Breakpoints;
 }
 
+/** A step or a run. */
+interface Job {
+  readonly progress: Progress;
+  readonly advancesMax: number | undefined;
+}
+
 export class Stepper {
   readonly #nodes: readonly LiveNode[];
   readonly #scheduler: Scheduler;
   readonly #recorder: StepRecorder;
   readonly #breakpoints: Breakpoints;
   readonly #queue = new StepQueue();
+  /** The job that has begun last. */
+  #job: Job = { progress: { advanceCount: 0, isCutShort: false }, advancesMax: undefined };
   /** Each alarm is a new object, so that a step can tell whether one has come while it waited. */
   #lastAlarm: { readonly kind: AlarmKind } | undefined;
 
@@ -44,9 +52,14 @@ export class Stepper {
     this.#breakpoints = breakpoints;
   }
 
-  /** Resolves with the response for the user, which may be empty. */
-  async control(control: Control): Promise<string> {
+  /** Resolves with the response for the user, which may be empty. A step or a run also fills in `progress`. */
+  async control(control: Control, progress: Progress): Promise<string> {
+    // These controls end the job that is under way.
+    if (['pause', 'resume', 'runUntil'].includes(control.kind)) this.#job.progress.isCutShort = true;
     switch (control.kind) {
+      case 'settle':
+        await this.#queue.add(() => this.#settle());
+        return '';
       case 'pause':
         this.#pause();
         return '';
@@ -56,9 +69,9 @@ export class Stepper {
         this.#scheduler.resume();
         return '';
       case 'step':
-        return await this.#step();
+        return await this.#step({ progress, advancesMax: control.advancesMax });
       case 'runUntil':
-        return await this.#runUntil(control.condition, control.limitMs);
+        return await this.#runUntil(control.condition, control.limitMs, { progress, advancesMax: control.advancesMax });
       case 'timeout':
         if (this.#queue.isInRun) throw new Error(IN_RUN_TEXT);
         return await this.#queue.add(() => this.#forceTimeout(at(this.#nodes, control.node - 1)));
@@ -96,13 +109,14 @@ export class Stepper {
     await this.#scheduler.settle();
   }
 
-  async #step(): Promise<string> {
+  async #step(job: Job): Promise<string> {
     if (this.#queue.isInRun) return IN_RUN_TEXT;
     if (!this.#scheduler.isPaused) this.#pause();
 
     const oldAlarm = this.#lastAlarm;
     const response = await this.#queue.addStep(async (signal) => {
       await this.#settle();
+      this.#job = job;
       return signal.aborted ? 'cancelled' : await this.#makeStep(signal);
     });
     if (response !== 'cancelled') return response;
@@ -119,11 +133,12 @@ export class Stepper {
     const { recordCount } = recorder;
     const startMs = scheduler.nowMs;
     const limitMs = findLeader(this.#nodes) === 0 ? STEP_MS_MAX.withoutLeader : STEP_MS_MAX.withLeader;
-    const realDeadlineMs = performance.now() + IDLE_REAL_MS_MAX;
+    const realDeadlineMs = this.#job.advancesMax === undefined ? performance.now() + IDLE_REAL_MS_MAX : Infinity;
     const hasRecord = (): boolean => recorder.recordCount > recordCount;
     await this.#advance(signal, startMs + limitMs, () => hasRecord() || performance.now() > realDeadlineMs);
     if (signal.aborted) return '';
     if (!hasRecord()) {
+      this.#job.progress.isCutShort = performance.now() > realDeadlineMs;
       this.#queue.cancel();
       return describeIdleStep(Math.round(scheduler.nowMs - startMs));
     }
@@ -147,7 +162,7 @@ export class Stepper {
   }
 
   /** Unlike a step, a run checks its condition after each event, so it can stop between two copies of a message. */
-  async #runUntil(text: string, limitMs: number): Promise<string> {
+  async #runUntil(text: string, limitMs: number, job: Job): Promise<string> {
     const condition = defined(parseCondition(text), 'a condition');
     let mismatch: string | undefined;
     const isMet = (): boolean => {
@@ -159,6 +174,7 @@ export class Stepper {
     this.#scheduler.pause();
     const result = await this.#queue.addRun(async (signal): Promise<RunResult> => {
       await this.#settle();
+      this.#job = job;
       if (signal.aborted) return 'cancelled';
       if (isMet()) return 'metAlready';
       this.#recorder.beginEpoch();
@@ -184,6 +200,14 @@ export class Stepper {
     isDone: () => boolean,
     isHeld?: (task: Task) => boolean,
   ): Promise<void> {
-    while (!signal.aborted && (await this.#scheduler.handleNext(untilMs, isHeld))) if (isDone()) return;
+    const { progress, advancesMax } = this.#job;
+    while (!signal.aborted) {
+      if (progress.advanceCount === advancesMax) {
+        progress.isCutShort = true;
+        return this.#queue.cancel();
+      }
+      progress.advanceCount += 1;
+      if (!(await this.#scheduler.handleNext(untilMs, isHeld)) || isDone()) return;
+    }
   }
 }

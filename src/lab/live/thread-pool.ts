@@ -32,6 +32,8 @@ export class ThreadPool implements Threads {
   readonly #config: MonitorConfig;
   readonly #onFailure: (error: CodeError) => void;
   readonly #threads = new Map<number, Thread>();
+  /** A node that restarts must not draw its old timeouts again, so its seed includes the number of its starts. */
+  readonly #startCounts = new Map<number, number>();
   #snapshot: LoadReport['snapshot'] | undefined;
   #build: Build | undefined;
   #entryCount = 0;
@@ -39,6 +41,11 @@ export class ThreadPool implements Threads {
   constructor(config: MonitorConfig, onFailure: (error: CodeError) => void) {
     this.#config = config;
     this.#onFailure = onFailure;
+  }
+
+  /** The student's files, as they were loaded. */
+  get textByPath(): ReadonlyMap<string, string> {
+    return new Map(this.#build?.files ?? this.#snapshot?.textByPath);
   }
 
   /** Compiles the code, and loads it in a thread that then ends. It does not call `onLoad` after a failure. */
@@ -107,9 +114,11 @@ export class ThreadPool implements Threads {
     const isFirst = this.#snapshot === undefined;
     const snapshot = this.#snapshot ?? { textByPath: new Map(), resolvedPaths: new Map() };
     const peers = this.#config.nodeIds.filter((peer) => peer !== id);
+    this.#startCounts.set(id, (this.#startCounts.get(id) ?? 0) + 1);
+    const seed = `${this.#config.seed} ${id} ${this.#startCounts.get(id)}`;
     const shared = { path: this.#config.path, isFirst, snapshot, build: this.#build };
     const worker = new Worker(resolvePackageFile('#workers/lab-node'), {
-      workerData: { ...shared, id, peers, stateFile, cells } satisfies ThreadConfig,
+      workerData: { ...shared, id, peers, seed, stateFile, cells } satisfies ThreadConfig,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
     });
     const thread: Thread = { worker, cells, busyStep: 0, busyMs: 0, slowLoop: undefined };

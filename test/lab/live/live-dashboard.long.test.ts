@@ -1,5 +1,6 @@
 /** Tests `oxide-kv lab run` in a real terminal. */
 
+import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
 import { openPty, pollScreen } from '../../support/pty.ts';
@@ -14,12 +15,13 @@ const RESTORED = { isAlternateScreen: false, isCursorShown: true, isWrapping: tr
 function openLab(edits: readonly Edit[], pipe = '') {
   const pty = openPty();
   onTestFinished(() => pty.close());
-  pty.sendKeys(`node ${BIN} lab run '${writeFiles(readSource({ name: 'live', edits }))}' ${pipe}; echo "exit $?"`);
+  const path = writeFiles(readSource({ name: 'live', edits }));
+  pty.sendKeys(`node ${BIN} lab run '${path}' ${pipe}; echo "exit $?"`);
   const pressAndExpect = async (keys: string, effect: RegExp): Promise<void> => {
     pty.sendKeys(keys);
     await pollScreen(pty, `${effect} after ${keys}`, (screen) => effect.test(screen));
   };
-  return { pty, pressAndExpect };
+  return { path, pty, pressAndExpect };
 }
 
 test('the hotkeys act on the nodes, and each column shows only what its node has applied', OPTIONS, async () => {
@@ -53,6 +55,18 @@ test(
     expect(pty.flags()).toEqual(RESTORED);
   },
 );
+
+test(':reload repeats the moves on the repaired code, which alone is judged at the end', OPTIONS, async () => {
+  const edit = ['onCommand(command: string) {', "onCommand() { throw Error('not yet');"] as const;
+  const { path, pty, pressAndExpect } = openLab([edit], '--paused');
+  await pressAndExpect('Enter', /PAUSED/);
+  await pressAndExpect(':run until leader\r', /now a server is the leader/);
+  await pressAndExpect(':set x 1\r', /throws Error: not yet/);
+  writeFileSync(path, readSource({ name: 'live' }));
+  await pollScreen(pty, 'the hint', (screen) => screen.includes('Type :reload'));
+  await pressAndExpect(':reload\r', /no violation seen[^]*AppendEntries[^]*Reloaded, and repeated 2 moves/);
+  await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
+});
 
 test('a node that ignores commands and does not persist is told which stages it lacks', OPTIONS, async () => {
   const { pressAndExpect } = openLab([

@@ -50,7 +50,15 @@ export class ThreadlessLab {
     const nodeIds = Array.from({ length: nodeCount }, (_, i) => i + 1);
     const threads = new FakeThreads(path, nodeIds);
     const routine = findRoutine((id, event) => threads.runner.run(id, event));
-    const config = { path, directory: '', pauseMode: 'atStart', nodeIds, optionalStages: [], routine } as const;
+    const config = {
+      path,
+      directory: '',
+      pauseMode: 'atStart',
+      seed: '',
+      nodeIds,
+      optionalStages: [],
+      routine,
+    } as const;
     this.#monitor = new Monitor(config, threads, {
       onResult: () => this.#onResult?.(),
       onFailure: ({ message }) => expect.fail(message),

@@ -1,0 +1,282 @@
+/** Tests `:reload`, which starts the saved code in the same dashboard, and repeats the student's moves. */
+
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { splitKeys } from '../../../src/dashboard/input/keys.ts';
+import { DashboardSession } from '../../../src/dashboard/session.ts';
+import { ReloadableSource } from '../../../src/lab/live/reload.ts';
+import { LiveSource } from '../../../src/lab/live/source.ts';
+import { drawScreen } from '../../dashboard/support.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
+import { requireLinux } from '../../support/requirements.ts';
+import { SEED } from '../../support/seed.ts';
+import { until } from '../../support/until.ts';
+import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from '../adapters/nodes.ts';
+import { type Edit, applyEdit, readSource } from '../fixtures.ts';
+import { writeFiles } from '../student-files.ts';
+
+const SMALL = { width: 80, height: 24 };
+const LONG_RUN = 'run until term 999 within 100000s';
+const WRITE = ['timeout n1', 'run until leader', 'set x 1', 'step', 'step'];
+const ON_COMMAND = 'onCommand(command: string) {';
+const NEVER_WINS: Edit = ['if (!this.isMajority(this.votes.size)) return;', 'return;'];
+
+/** Starts a dashboard without a terminal. */
+async function openLab(path = writeFiles(readSource({ name: '' })), startsPaused = true) {
+  const source = new ReloadableSource(() => {
+    const pauseMode = startsPaused ? 'atStart' : 'atViolation';
+    const live: LiveSource = new LiveSource(path, (event) => live.timeline.addEvent(event), pauseMode, 5, `${SEED}`);
+    return live;
+  }, startsPaused);
+  await source.current.cluster.started;
+  const session = new DashboardSession(source, () => undefined);
+  session.subscribe(() => undefined);
+  onTestFinished(async () => {
+    await session.close();
+    await source.stop();
+  });
+
+  const original = readFileSync(path, 'utf8');
+  const press = (keys: string) => session.handleKeys(splitKeys(keys, {}));
+  return {
+    source,
+    session,
+    press,
+    /** Replaces all earlier edits. */
+    save: (...edits: readonly Edit[]) => writeFileSync(path, edits.reduce(applyEdit, original)),
+    /** Each command waits until the one before it has had all its effects. */
+    async type(...commands: readonly string[]) {
+      for (const command of commands) {
+        await session.run(command);
+        await source.current.cluster.settle();
+        source.read();
+      }
+    },
+    async reload() {
+      await session.run('reload');
+      return session.getState().uiState.notice?.text;
+    },
+    readScene() {
+      const { atMs, nodes, summary, keyspace } = source.read();
+      const { hint: _, alarmCount: __, ...header } = summary;
+      const rows = source.messageLog.read().rows;
+      return { atMs, header, keyspace, rows, nodes: nodes.map((node) => ({ ...node, threadId: 0 })) };
+    },
+  };
+}
+
+describe('unchanged code shows the same scene', () => {
+  const COMMANDS = `step; step; run until leader; set x 1; step; step; step; freeze n2; thaw n2; thaw n2; crash leader;
+    set y 1; timeout n2; timeout n3; step; restart all; run until leader; lossy n1>n2 50%; slow n3>n4 40ms; set z 3;
+    run until term 999 within 300ms; snapshot leader; get x; crash all; restart all; step; step; run until leader;
+    partition n1 n2 | n3 n4 n5; step; heal; step; step; step; step; step; step; step`.split(/;\s*/);
+
+  async function expectSameScene(path: string): Promise<void> {
+    const lab = await openLab(path);
+    await lab.type(...COMMANDS);
+    const scene = lab.readScene();
+    expect(scene.rows.length).toBeGreaterThan(20);
+    for (let i = 0; i < 2; i++) {
+      expect(await lab.reload()).toMatch(/^Reloaded, and repeated 3\d moves\.$/);
+      expect(lab.readScene()).toEqual(scene);
+    }
+    expect(lab.source.read().summary.hint).toBeUndefined();
+  }
+
+  test('in TypeScript', () => expectSameScene(writeNode('typescript')));
+  test.for(ADAPTED_LANGUAGES)('in %s', NEEDS_LANGUAGES, (language) => expectSameScene(writeNode(language)));
+  // All nodes tick at the same times, so the order in which their threads have started would matter.
+  test('if nodes count ticks', () => expectSameScene(writeFiles(readSource({ name: '', file: 'ticking.ts' }))));
+
+  test('after a run that Space has stopped', async () => {
+    const lab = await openLab();
+    const run = lab.type(LONG_RUN);
+    await until('the run has begun', () => lab.source.read().atMs > 500);
+    lab.press(' ');
+    await run;
+    await lab.type('crash leader', 'step');
+    const scene = lab.readScene();
+    expect(await lab.reload()).toBe('Reloaded, and repeated 3 moves.');
+    expect(lab.readScene()).toEqual(scene);
+  });
+
+  test('after an idle step that a slow node has made give up', async () => {
+    const lab = await openLab(writeFiles(readSource({ name: '', edits: [["'heartbeat', 50", "'heartbeat', 0.1"]] })));
+    await lab.type(...WRITE, 'run until term 999 within 50ms', 'step', 'step');
+    const scene = lab.readScene();
+    await lab.reload();
+    expect(lab.readScene()).toEqual(scene);
+  });
+
+  test('after keys that were pressed faster than the screen follows', async () => {
+    const lab = await openLab();
+    await lab.type('run until leader');
+    lab.press('cc');
+    await lab.type('run until leader');
+    const scene = lab.readScene();
+    expect(await lab.reload()).toBe('Reloaded, and repeated 4 moves.');
+    expect(lab.readScene()).toEqual(scene);
+  });
+});
+
+test('a node draws other timeouts after each restart', async () => {
+  const lab = await openLab();
+  const timeouts = new Set();
+  for (let i = 0; i < 3; i++) {
+    timeouts.add(lab.source.read().nodes[0]?.namedTimer?.remainingMs);
+    await lab.type('restart n1');
+  }
+  expect(timeouts.size).toBe(3);
+});
+
+test('a save only shows a hint, and the reload keeps the panel and the history', async () => {
+  const lab = await openLab();
+  await lab.type(...WRITE);
+  lab.press('i:heal\r');
+  await lab.type('step');
+  const scene = lab.readScene();
+  const draw = () => drawScreen(lab.session.getState(), SMALL);
+
+  lab.save([ON_COMMAND, `${ON_COMMAND} console.log('new code');`]);
+  await expect.poll(draw).toContain('raft.ts has changed. Type :reload to run the new code.');
+  expect(lab.readScene()).toEqual(scene);
+
+  expect(await lab.reload()).toBe('Reloaded, and repeated 7 moves.');
+  expect(JSON.stringify(lab.readScene().rows)).toContain('new code');
+  expect(lab.session.getState().uiState).toMatchObject({ showsMessages: true, history: ['heal'] });
+  expect(draw()).toMatch(/PAUSED/);
+  expect(draw()).not.toContain('has changed');
+  lab.press('?');
+  expect(draw()).toMatch(/reload +run your saved code/);
+});
+
+test('the hint names an imported file, and goes when the edit is undone', async () => {
+  const path = writeFiles({ 'raft.ts': `import './log.ts';\n${readSource({ name: '' })}`, 'log.ts': '' });
+  const { source } = await openLab(path);
+  writeFileSync(join(dirname(path), 'log.ts'), '// edited');
+  await expect.poll(() => source.read().summary.hint).toMatch(/^log\.ts has changed/);
+  writeFileSync(join(dirname(path), 'log.ts'), '');
+  await expect.poll(() => source.read().summary.hint).toBeUndefined();
+});
+
+test.for<[string, Edit, RegExp]>([
+  ['does not compile', [ON_COMMAND, `${ON_COMMAND} const = ;`], /raft\.ts:\d+: .*const = ;/],
+  ['throws at its start', ['Object.assign(this, saved);', 'throw Error("no");'], /raft\.ts:\d+: .*Error: no/],
+  ['ends its run in a move', [ON_COMMAND, `${ON_COMMAND} for (;;) {}`], /raft\.ts:\d+: .*for \(;;\).*loop/],
+])('code that %s costs neither the scene nor the moves', async ([, edit, error]) => {
+  const lab = await openLab();
+  await lab.type(...WRITE);
+  const scene = lab.readScene();
+  lab.save(edit);
+  const text = await lab.reload();
+  expect(text).toMatch(/^Not reloaded, so the old code still runs/);
+  expect(text).toMatch(error);
+  expect(lab.readScene()).toEqual(scene);
+
+  await lab.type('step');
+  lab.save();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 6 moves.');
+});
+
+test.for<[string, Edit, RegExp]>([
+  ['an exception', [ON_COMMAND, `${ON_COMMAND} throw Error();`], /repeated 3 of 5 moves\. Stopped at the exception\./],
+  [
+    'a violation',
+    [ON_COMMAND, `${ON_COMMAND} this.io.apply('other');`],
+    /repeated [34] of 5 moves\. Stopped at the violation\./,
+  ],
+  ['a run that fails', NEVER_WINS, /repeated 1 of 5 moves\. Stopped because run until leader failed: /],
+])('the repetition stops at %s, and keeps the other moves', async ([, edit, expected]) => {
+  const lab = await openLab();
+  await lab.type(...WRITE);
+  const scene = lab.readScene();
+  lab.save(edit);
+  for (let i = 0; i < 2; i++) expect(await lab.reload()).toMatch(expected);
+
+  lab.save();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 5 moves.');
+  expect(lab.readScene()).toEqual(scene);
+});
+
+test('each alarm opens the messages, also one that the old code has had too', async () => {
+  const lab = await openLab(
+    writeFiles(readSource({ name: '', edits: [[ON_COMMAND, `${ON_COMMAND} throw Error();`]] })),
+  );
+  await lab.type(...WRITE.slice(0, 3));
+  lab.press('i');
+  expect(lab.session.getState().uiState.showsMessages).toBe(false);
+  await lab.reload();
+  expect(lab.session.getState().uiState.showsMessages).toBe(true);
+});
+
+test('a new move drops the moves that the new code could not take', async () => {
+  const lab = await openLab();
+  await lab.type('timeout n1', 'step', 'step', 'set x 1', 'step');
+  lab.save(NEVER_WINS);
+  expect(await lab.reload()).toMatch(/repeated 3 of 5 moves\. Stopped because set x 1 failed: only a leader/);
+  await lab.type('crash n5');
+  lab.save();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 4 moves.');
+  expect(lab.source.read().nodes).toMatchObject([{ role: 'leader', lastIndex: 0 }, {}, {}, {}, { state: 'crashed' }]);
+});
+
+test('what follows a resume is left out', async () => {
+  const lab = await openLab();
+  await lab.type(...WRITE);
+  const scene = lab.readScene();
+  await lab.type('resume', 'load 20', 'crash n2', 'pause', 'crash n3');
+  expect(await lab.reload()).toMatch(
+    /^Reloaded, and repeated 5 moves\. Left out .* 2 later moves.* The load is off\.$/,
+  );
+  expect(lab.readScene()).toEqual(scene);
+});
+
+test('without --paused, the new code just starts', async () => {
+  const lab = await openLab(undefined, false);
+  await lab.type('crash n1', 'pause');
+  expect(await lab.reload()).toBe('Reloaded. Moves are repeated only after a start with --paused.');
+  await expect.poll(() => lab.source.read().summary).toMatchObject({ health: 'HEALTHY', pause: undefined });
+});
+
+test('Space interrupts the loading, and the repetition', async () => {
+  const lab = await openLab();
+  await lab.type('timeout n1', 'run until leader within 100000s', 'set x 1');
+  const scene = lab.readScene();
+  lab.save(NEVER_WINS);
+  const first = lab.reload();
+  lab.press(' ');
+  expect(await first).toBe('The reload was interrupted, so the old code still runs.');
+  expect(lab.readScene()).toEqual(scene);
+
+  const second = lab.reload();
+  await expect.poll(() => lab.source.read().summary.hint).toBe('Repeating move 2 of 3… Space interrupts.');
+  expect(await lab.source.run('crash n1')).toEqual({ failure: expect.stringContaining('a reload is under way') });
+  lab.press(' ');
+  expect(await second).toMatch(/^Reloaded, and repeated 1 of 3 moves\. Stopped by Space\./);
+  expect(lab.source.read().summary.pause).toBe('paused');
+
+  lab.save();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 3 moves.');
+});
+
+test('reloads leave no process and no directory behind, even one that is under way', requireLinux(), async () => {
+  const path = writeFiles(readSource({ name: '' }));
+  const folder = temporaryDirectory();
+  vi.stubEnv('TMPDIR', folder);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const countProcesses = () =>
+    readFileSync(`/proc/self/task/${process.pid}/children`, 'utf8')
+      .split(' ')
+      .filter((pid) => pid !== '' && readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(folder)).length;
+
+  const lab = await openLab(path);
+  for (const edits of [[], [[ON_COMMAND, '(']], []] as const) {
+    lab.save(...edits);
+    await lab.reload();
+    expect([countProcesses(), readdirSync(folder).length]).toEqual([1, 1]);
+  }
+  void lab.reload();
+  await lab.source.stop();
+  expect([countProcesses(), readdirSync(folder).length]).toEqual([0, 0]);
+});
