@@ -17,10 +17,10 @@ if (files.length === 0) throw new Error('No test file has a seed or a full scale
 // The seed comes first, so that it is known even if the run hangs and is killed.
 const seed = process.env.OXIDE_KV_SEED || String(randomInt(2 ** 31));
 const scaleSetting = process.env.EVERYTHING === '1' ? 'EVERYTHING=1 ' : '';
-const advice = `To repeat a failure: ${scaleSetting}OXIDE_KV_SEED=${seed} npm run test:area -- FILE`;
+const advice = `To repeat a failure: ${scaleSetting}OXIDE_KV_SEED=${seed} npx vitest run FILE`;
 console.log(`Searching with seed ${seed} in ${files.length} files. ${advice}`);
 
-const { status, error } = spawnSync('npm', ['run', '--silent', 'test:area', '--', ...files, ...process.argv.slice(2)], {
+const { status, error } = spawnSync('npx', ['vitest', 'run', ...files, ...process.argv.slice(2)], {
   stdio: 'inherit',
   env: { ...process.env, OXIDE_KV_SEED: seed },
 });

@@ -1,7 +1,7 @@
 /**
- * Scales the iterations of tests that use random input or flip bits. `npm test` and the gate run 1/23 of them. Any
- * other run of Vitest runs 1/7, or all of them if the environment has `EVERYTHING=1`. `npm run test:deep` therefore
- * repeats every test file that imports this module directly (see vitest.config.ts).
+ * Scales the iterations of tests that use random input or flip bits. `npm test`, `test:area` and the gate run 1/23
+ * of them. Any other run of Vitest runs 1/7, or all of them if the environment has `EVERYTHING=1`.
+ * `npm run test:deep` therefore repeats every test file that imports this module directly (see vitest.config.ts).
  */
 
 import { IS_DEEP_RUN } from './tags.ts';

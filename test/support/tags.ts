@@ -13,8 +13,8 @@ export const LONG = { tags: ['long'] };
 /** Leaves a test out of the gate too. */
 export const DEEP = { tags: ['deep'] };
 
-/** This is false in `npm test` and in the gate, and true in any other run of Vitest. */
-export const IS_DEEP_RUN: boolean = !['quick', 'long'].includes(process.env['MODE'] ?? '');
+/** This is false in `npm test`, in `test:area` and in the gate, and true in any other run of Vitest. */
+export const IS_DEEP_RUN: boolean = !['quick', 'long', 'area'].includes(process.env['MODE'] ?? '');
 
 /** Returns all rows of a matrix in the deep run, and otherwise the first and then every `step`th. */
 export function sampleRows<Row>(rows: readonly Row[], step: number): readonly Row[] {
