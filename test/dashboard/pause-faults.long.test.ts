@@ -9,7 +9,7 @@ import { summarizeCluster, summarizeNodes } from '../../src/dashboard/state/dash
 import { Random } from '../../src/lib/random.ts';
 import { awaitConvergence } from '../cluster/support.ts';
 import { SEED } from '../support/seed.ts';
-import { IS_DEEP_RUN } from '../support/tags.ts';
+import { IS_DEEP_RUN, sampleRows } from '../support/tags.ts';
 import { until } from '../support/until.ts';
 import { PausedDemo } from './paused-demo.ts';
 
@@ -100,64 +100,67 @@ const SETTINGS = (['channel', 'tcp'] as const).flatMap((transport) =>
   [false, true].map((leaseReads) => ({ transport, leaseReads })),
 );
 
-test.for(SETTINGS)('pauses and steps among faults: $transport, lease reads $leaseReads', async (settings) => {
-  const random = new Random(`${SEED}/${JSON.stringify(settings)}`);
-  const demo = await PausedDemo.start({ ...settings, nodes: 5, seed: SEED, heartbeatMs: 50, electionMs: 250 });
-  const { cluster, pause, runner } = demo;
-  const account = new MessageAccount();
-  cluster.onTraffic((item) => account.add(item));
-  const timesMs: number[] = [];
-  cluster.onView(({ atMs }) => timesMs.push(atMs));
+test.for(sampleRows(SETTINGS, 3))(
+  'pauses and steps among faults: $transport, lease reads $leaseReads',
+  async (settings) => {
+    const random = new Random(`${SEED}/${JSON.stringify(settings)}`);
+    const demo = await PausedDemo.start({ ...settings, nodes: 5, seed: SEED, heartbeatMs: 50, electionMs: 250 });
+    const { cluster, pause, runner } = demo;
+    const account = new MessageAccount();
+    cluster.onTraffic((item) => account.add(item));
+    const timesMs: number[] = [];
+    cluster.onView(({ atMs }) => timesMs.push(atMs));
 
-  const commands: string[] = [`OXIDE_KV_SEED=${SEED}`];
-  const requests: Promise<string>[] = [];
-  const run = (command: string): Promise<string> => {
-    commands.push(command);
-    return demo.run(command);
-  };
-  const makeMoves = async (): Promise<void> => {
-    for (let move = random.int(3, 8); move > 0; move--) {
-      if (random.chance(0.6)) requests.push(run(chooseRequest(random)));
-      if (random.chance(0.8)) {
-        await run('step');
-      } else {
-        await run('resume');
-        await demo.awaitViews(random.int(1, 6));
-        if (random.chance(0.7)) await run('pause');
+    const commands: string[] = [`OXIDE_KV_SEED=${SEED}`];
+    const requests: Promise<string>[] = [];
+    const run = (command: string): Promise<string> => {
+      commands.push(command);
+      return demo.run(command);
+    };
+    const makeMoves = async (): Promise<void> => {
+      for (let move = random.int(3, 8); move > 0; move--) {
+        if (random.chance(0.6)) requests.push(run(chooseRequest(random)));
+        if (random.chance(0.8)) {
+          await run('step');
+        } else {
+          await run('resume');
+          await demo.awaitViews(random.int(1, 6));
+          if (random.chance(0.7)) await run('pause');
+        }
       }
+    };
+
+    // A lease is safe only while the clocks run at about the same rate, so a fast clock may cause a stale read under it.
+    // That needs a leader that is cut off from a majority of fast nodes, which one fault at a time cannot bring about.
+    await run('load 20');
+    for (let round = 0; round < ROUND_COUNT; round++) {
+      const [fault, repair] = chooseFault(random, cluster.view().leader);
+      await run(fault);
+      await makeMoves();
+      await run(repair);
+      await makeMoves();
     }
-  };
 
-  // A lease is safe only while the clocks run at about the same rate, so a fast clock may cause a stale read under it.
-  // That needs a leader that is cut off from a majority of fast nodes, which one fault at a time cannot bring about.
-  await run('load 20');
-  for (let round = 0; round < ROUND_COUNT; round++) {
-    const [fault, repair] = chooseFault(random, cluster.view().leader);
-    await run(fault);
-    await makeMoves();
-    await run(repair);
-    await makeMoves();
-  }
+    await run('resume');
+    await Promise.all(requests);
+    await run('load off');
+    const readHealth = (): string =>
+      summarizeCluster(cluster.view(), summarizeNodes(cluster.view()), runner.executor).health;
+    await until('the cluster is healthy', () => readHealth() === 'HEALTHY');
+    await awaitConvergence(cluster);
+    for (const key of ['x', 'y', 'load/a']) expect(await run(`get ${key}`)).toContain('confirmed');
 
-  await run('resume');
-  await Promise.all(requests);
-  await run('load off');
-  const readHealth = (): string =>
-    summarizeCluster(cluster.view(), summarizeNodes(cluster.view()), runner.executor).health;
-  await until('the cluster is healthy', () => readHealth() === 'HEALTHY');
-  await awaitConvergence(cluster);
-  for (const key of ['x', 'y', 'load/a']) expect(await run(`get ${key}`)).toContain('confirmed');
+    // The diagram lags behind the responses, because each item waits for the reports of all threads.
+    const response = await run('get last');
+    await until('the diagram has caught up', () => demo.listRows().includes(`get last → ${response}`));
 
-  // The diagram lags behind the responses, because each item waits for the reports of all threads.
-  const response = await run('get last');
-  await until('the diagram has caught up', () => demo.listRows().includes(`get last → ${response}`));
-
-  const story = commands.join('\n');
-  expect(runner.executor.history.status.violation, story).toBeUndefined();
-  expect(account.problems, story).toEqual([]);
-  expect(account.waitingCount, story).toBe(0);
-  expect(timesMs).toEqual(timesMs.toSorted((a, b) => a - b));
-  expect(pause.state).toBe('running');
-  expect(account.deliveredCount).toBeGreaterThan(10 * ROUND_COUNT);
-  expect(runner.executor.summary.acknowledgedCount).toBeGreaterThan(ROUND_COUNT);
-});
+    const story = commands.join('\n');
+    expect(runner.executor.history.status.violation, story).toBeUndefined();
+    expect(account.problems, story).toEqual([]);
+    expect(account.waitingCount, story).toBe(0);
+    expect(timesMs).toEqual(timesMs.toSorted((a, b) => a - b));
+    expect(pause.state).toBe('running');
+    expect(account.deliveredCount).toBeGreaterThan(10 * ROUND_COUNT);
+    expect(runner.executor.summary.acknowledgedCount).toBeGreaterThan(ROUND_COUNT);
+  },
+);

@@ -121,7 +121,7 @@ test('every experiment is played, and every step but the undoing of the edit has
 
 describe.each(SIZES)('at $width×$height', (size) => {
   for (const round of size === REQUIRED_SIZE ? ROUNDS : ROUNDS.slice(0, 1)) {
-    for (const [i, experiments] of SITTINGS.entries()) {
+    for (const [i, experiments] of sampleRows([...SITTINGS.entries()], 2)) {
       const { edit, isExtra } = at(experiments, 0);
       const titles = experiments.map(({ title }) => title).join(' and ');
       const options = {

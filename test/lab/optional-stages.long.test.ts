@@ -38,12 +38,15 @@ function checkStage(fixture: OptionalFixture, seed: number, isVerdictOnly = fals
 }
 
 describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i', (seed) => {
-  test.for(OPTIONAL_BUGS)('the bug "$name" fails stage $stage, with a marked step and a hint', async (bug) => {
-    const { outcome } = await checkStage(bug, seed);
-    const failure = outcome?.kind === 'failed' ? outcome.failure : expect.unreachable('The bug was not found');
-    expect(failure.cause).toMatchObject({ step: expect.any(Number), text: expect.stringMatching(bug.hint) });
-    expect(failure.reread).toContain(bug.rule);
-  });
+  test.for(sampleRows(OPTIONAL_BUGS, 3))(
+    'the bug "$name" fails stage $stage, with a marked step and a hint',
+    async (bug) => {
+      const { outcome } = await checkStage(bug, seed);
+      const failure = outcome?.kind === 'failed' ? outcome.failure : expect.unreachable('The bug was not found');
+      expect(failure.cause).toMatchObject({ step: expect.any(Number), text: expect.stringMatching(bug.hint) });
+      expect(failure.reread).toContain(bug.rule);
+    },
+  );
 
   test.for(MISPLACED_DATA)('the report on "$name" marks no other step than the mistake', async (bug) => {
     const { outcome } = await checkStage(bug, seed);

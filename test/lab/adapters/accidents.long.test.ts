@@ -6,6 +6,7 @@ import type { Language } from '../../../src/lab/languages.ts';
 import { formatReport } from '../../../src/lab/report/report.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import { readSkeleton } from '../../../src/lab/skeleton.ts';
+import { sampleRows } from '../../support/tags.ts';
 import type { Edit } from '../fixtures.ts';
 import { writeFiles } from '../student-files.ts';
 import { findCodeError } from '../verdicts.ts';
@@ -82,8 +83,8 @@ const VOTES_TWICE = { python: ['and is_free', ''], go: ['r.votedFor == 0 ||', 't
 
 describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
   test.for([
-    ...PYTHON_ACCIDENTS.map((accident) => ['python', ...accident] as const),
-    ...GO_ACCIDENTS.map((accident) => ['go', ...accident] as const),
+    ...sampleRows(PYTHON_ACCIDENTS, 3).map((accident) => ['python', ...accident] as const),
+    ...sampleRows(GO_ACCIDENTS, 3).map((accident) => ['go', ...accident] as const),
   ])('explains in %s: %s', expectExplanation);
 
   test.concurrent.for(SLOW_ACCIDENTS)('explains in %s: %s', expectExplanation);

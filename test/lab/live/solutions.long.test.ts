@@ -6,6 +6,7 @@ import type { LiveView } from '../../../src/lab/live/protocol.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { SEED } from '../../support/seed.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from '../adapters/nodes.ts';
 import { SOLUTIONS, withFixture } from '../fixtures.ts';
 import { COMPLETE_SOLUTION } from '../optional-stages.ts';
@@ -59,7 +60,7 @@ async function play(path: string): Promise<void> {
   expect(lab.view.violation, `seed ${SEED}`).toBeUndefined();
 }
 
-test.for([...FIXTURES_BY_NAME])(
+test.for(sampleRows([...FIXTURES_BY_NAME], 3))(
   'the solution "%s" elects and commits in a few steps, and random commands raise no alarm',
   ([, fixture]) => withFixture(fixture, play),
 );

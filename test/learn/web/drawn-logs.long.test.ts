@@ -7,6 +7,7 @@ import type { Node } from '../../../src/node/node.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { describeEntry } from '../../../src/sim/trace/trace-messages.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
@@ -21,7 +22,7 @@ function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'commit
   return { entries, commitMarkerIndex };
 }
 
-test.each(LEVELS.map((level) => [level.name, level] as const))(
+test.each(sampleRows(LEVELS, 3).map((level) => [level.name, level] as const))(
   'the logs on the page match the logs of the nodes in the level %s',
   async (_, level) => {
     const hostCallSpy = vi.spyOn(InProcessHost.prototype, 'call');

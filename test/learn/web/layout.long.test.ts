@@ -6,6 +6,7 @@ import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { PARTS } from '../../../src/learn/lessons/parts.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { findLastPart, installIsInView, isPartInView, listLayoutFaults } from './page-probes.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
@@ -14,7 +15,9 @@ const LAPTOP = { width: 1280, height: 720 };
 const PHONE = { width: 390, height: 844 };
 /** This is what a browser's own bars leave of that phone. */
 const SHORT_PHONE = { width: 390, height: 664 };
-const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
+/** The test also checks the last part of the inspector in these levels. */
+const INSPECTED_LEVELS = LEVELS.filter(({ name }) => ['crash-the-leader', 'the-consistency-check'].includes(name));
+const SCENES = [...new Set([...sampleRows(LEVELS, 3), ...INSPECTED_LEVELS]), { name: 'free', title: 'Free play' }];
 
 describe('the layout of the page', NEEDS_CHROMIUM, () => {
   let browser: Browser;

@@ -67,29 +67,32 @@ async function takeStep(player: Player, step: string): Promise<void> {
   while (player.view.stop !== undefined);
 }
 
-test.each(LEVELS)('each piece of advice in $name is reached, and following it leads on', async (level) => {
-  const texts = [...level.wrongAttempts, ...level.nearMisses].map(({ text }) => text);
-  const shownTexts = new Set<string>();
-  for (const walk of defined(ADVICE_WALKS[level.name], 'walks')) {
-    const player = await openPlayer(level.name);
-    let previousText: string | undefined;
-    for (const step of walk.split('; ')) {
-      if (player.view.isSolved) break;
-      if (step === 'Ignore') {
-        previousText = undefined;
-        continue;
+test.each(sampleRows(LEVELS, 3))(
+  'each piece of advice in $name is reached, and following it leads on',
+  async (level) => {
+    const texts = [...level.wrongAttempts, ...level.nearMisses].map(({ text }) => text);
+    const shownTexts = new Set<string>();
+    for (const walk of defined(ADVICE_WALKS[level.name], 'walks')) {
+      const player = await openPlayer(level.name);
+      let previousText: string | undefined;
+      for (const step of walk.split('; ')) {
+        if (player.view.isSolved) break;
+        if (step === 'Ignore') {
+          previousText = undefined;
+          continue;
+        }
+        await takeStep(player, step);
+        checkNotice(player, level, step === 'Run');
+        const text = texts.find((each) => player.view.notice.includes(each));
+        if (text === undefined) continue;
+        expect(text, `after "${step}" in "${walk}"`).not.toBe(previousText);
+        shownTexts.add((previousText = text));
       }
-      await takeStep(player, step);
-      checkNotice(player, level, step === 'Run');
-      const text = texts.find((each) => player.view.notice.includes(each));
-      if (text === undefined) continue;
-      expect(text, `after "${step}" in "${walk}"`).not.toBe(previousText);
-      shownTexts.add((previousText = text));
+      expect(player.view.isSolved, walk).toBe(true);
     }
-    expect(player.view.isSolved, walk).toBe(true);
-  }
-  expect(texts.filter((text) => !shownTexts.has(text))).toEqual([]);
-});
+    expect(texts.filter((text) => !shownTexts.has(text))).toEqual([]);
+  },
+);
 
 test.each([
   ['an-unknown-outcome', 'crash n1; Run; set x 1 via n2; Run', /^Nothing more happens/],

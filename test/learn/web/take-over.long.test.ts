@@ -11,6 +11,7 @@ import type { Player } from '../../../src/learn/web/play/player.ts';
 import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 /** Each run of each figure, as a figure of its own. */
@@ -50,7 +51,7 @@ test.each(RUNS)('nothing moves in $name but after a caption, and before a rest',
   }
 });
 
-test.each(RUNS)('free play opens in the state of a caption of $name', async (section) => {
+test.each(sampleRows(RUNS, 3))('free play opens in the state of a caption of $name', async (section) => {
   const recording = await recordSection(section);
   const { stills, trace } = recording;
   const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
@@ -110,18 +111,21 @@ test('the cluster of the figure with switches works exactly while a majority run
   }
 });
 
-test.each(RUNS)('every "Timeout" that is offered at the start of $name begins an election', async (section) => {
-  const recording = await recordSection(section);
-  const fragment = defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment');
-  const player = await openPlayer(fragment);
-  const commands = listOfferedCommands(player.view).filter((command) => command.startsWith('timeout'));
+test.each(sampleRows(RUNS, 3))(
+  'every "Timeout" that is offered at the start of $name begins an election',
+  async (section) => {
+    const recording = await recordSection(section);
+    const fragment = defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment');
+    const player = await openPlayer(fragment);
+    const commands = listOfferedCommands(player.view).filter((command) => command.startsWith('timeout'));
 
-  for (const command of commands) {
-    await player.runCommand(command);
-    expect([player.view.notice, player.view.moveCount], command).toEqual(['', 1]);
-    await player.undo();
-  }
-});
+    for (const command of commands) {
+      await player.runCommand(command);
+      expect([player.view.notice, player.view.moveCount], command).toEqual(['', 1]);
+      await player.undo();
+    }
+  },
+);
 
 test('a reader who makes n3 time out first in the section on timeouts sees it win', async () => {
   const player = await openPlayer('election-timeout');
