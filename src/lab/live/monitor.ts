@@ -75,6 +75,8 @@ export class Monitor {
   readonly #optionalStages: readonly Stage[];
   #hasFaultyLinks = false;
   #exception: CodeError | undefined;
+  /** The nodes that have thrown, in the order of their latest exceptions. */
+  #thrownNodes: readonly LiveNode[] = [];
   #alarmCount = 0;
   #inspectedId = 0;
   readonly #events: LiveEvent[] = [];
@@ -299,6 +301,7 @@ export class Monitor {
     const [message = '', ...place] = describeException(error);
     this.#exception ??= error;
     node.exception = error;
+    this.#thrownNodes = [...this.#thrownNodes.filter((each) => each !== node), node];
     this.#log(node.id, `throws ${message}`, 'bad');
     node.mailbox.finish(step);
     this.#takeDown(node);
@@ -338,6 +341,7 @@ export class Monitor {
       optionalStages: this.#optionalStages,
       violation: this.#checker.violation,
       exception: this.#exception,
+      lastThrownId: this.#thrownNodes.findLast(({ exception }) => exception !== undefined)?.id ?? 0,
       alarmCount: this.#alarmCount,
       ...this.#healthWatch.read(atMs, isPaused),
       inspectedNode: inspectedNode && inspectNode(inspectedNode, atMs, this.#language),

@@ -80,9 +80,13 @@ function drawRecords(records: readonly StepRecord[]): { rows: readonly MessageRo
     else hop.push(record);
   }
 
-  const lastEpoch = hops.at(-1)?.[0]?.epoch;
-  const olderRows = hops.filter((hop) => at(hop, 0).epoch !== lastEpoch).flatMap(drawHop);
-  const stepRows = hops.filter((hop) => at(hop, 0).epoch === lastEpoch).flatMap(drawHop);
+  const last = hops.at(-1)?.[0];
+  const epochHops = hops.filter((hop) => at(hop, 0).epoch === last?.epoch);
+  const isRun = epochHops.flat().some(({ isOfRun }) => isOfRun === true);
+  // A run is no step that has to fit, so none of its rows gives way. Only the causes of an alarm are drawn tighter.
+  const stepHops = isRun && last?.alarm === undefined ? epochHops.slice(-1) : epochHops;
+  const olderRows = hops.slice(0, hops.length - stepHops.length).flatMap(drawHop);
+  const stepRows = stepHops.flatMap(drawHop).map((row) => (isRun ? { ...row, isMinor: false } : row));
   return { rows: [...olderRows, ...stepRows], stepRowCount: stepRows.length };
 }
 

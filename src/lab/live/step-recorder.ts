@@ -39,6 +39,8 @@ interface Alarm {
 export class StepRecorder {
   /** The number of records so far. */
   recordCount = 0;
+  /** Whether the paused cluster is running until a condition. */
+  isInRun = false;
   /** The nodes that have a record in this epoch, and have sent nothing since. */
   readonly silentNodes: Set<number> = new Set();
   readonly #nodes: readonly LiveNode[];
@@ -221,6 +223,7 @@ export class StepRecorder {
 
   #addRecord(record: StepRecord): void {
     this.recordCount += 1;
-    if (this.#newRecords.push(record) > RECORDS_MAX) this.#newRecords.shift();
+    const isOfRun = this.isInRun || !this.#clock.isPaused;
+    if (this.#newRecords.push({ ...record, isOfRun }) > RECORDS_MAX) this.#newRecords.shift();
   }
 }

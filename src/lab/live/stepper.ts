@@ -178,7 +178,9 @@ export class Stepper {
       if (signal.aborted) return 'cancelled';
       if (isMet()) return 'metAlready';
       this.#recorder.beginEpoch();
+      this.#recorder.isInRun = true;
       await this.#advance(signal, this.#scheduler.nowMs + limitMs, isMet);
+      this.#recorder.isInRun = false;
       if (mismatch === undefined) return 'met';
       return signal.aborted ? 'cancelled' : 'timeUp';
     });
