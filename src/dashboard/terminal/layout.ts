@@ -24,7 +24,8 @@ const LOWER_PANEL_ROWS_PREFERRED = 10;
 const MESSAGE_ROWS_BELOW_CARDS = 14;
 /**
  * The logs matter more than the cards, so the messages leave more room to them. In a pause, the logs and the timers
- * matter even more than old messages, and only the latest step has to fit. But an exception is explained by its steps.
+ * matter even more than old messages, and only the latest step has to fit. But an exception or a flood is
+ * explained by its steps.
  */
 const MESSAGE_ROWS_BELOW_LOGS = { running: 11, paused: 8, atException: 14 } as const;
 

@@ -3,7 +3,7 @@
  * each other. So a step that goes round in a circle counts as often as it would have come round without that wait.
  */
 
-import type { Step, Task } from './mailbox.ts';
+import { getSender, type Step, type Task } from './mailbox.ts';
 
 /** A node may send at this rate for ever, and exceed the rate by a burst. */
 export const SENDS_MAX = { perMs: 2, burst: 10_000 } as const;
@@ -11,6 +11,16 @@ export const SENDS_MAX = { perMs: 2, burst: 10_000 } as const;
 const SLOWDOWN_MAX = 100;
 /** A correct node may send a request again, but hardly this often in a row without the help of a timer. */
 const ECHOES_MAX = 4;
+/** A node may invent ever new types of messages. */
+const TALLIES_MAX = 100;
+/** A message is no part of a flood if another one is this many times as frequent. */
+const FREQUENCY_RATIO_MAX = 20;
+
+/** The number of messages of one type on one link, and the latest of them. */
+export interface Tally {
+  readonly message: Task;
+  readonly count: number;
+}
 
 /** How a task came about, in a series of events each of which has caused the next. */
 interface Chain {
@@ -26,6 +36,8 @@ export class FloodMeter {
   /** For each node, the time at which all its messages so far would have left, at the allowed rate. */
   readonly #sentUntilMs = new Map<number, number>();
   readonly #chains = new WeakMap<Task, Chain>();
+  /** For each node that is ahead of the allowed rate, what it has sent and received since. */
+  readonly #tallies = new Map<number, Map<string, Tally>>();
 
   /**
    * Returns by how many messages the step's node is now ahead of the allowed rate.
@@ -51,9 +63,31 @@ export class FloodMeter {
     const isCircular = echoCount > ECHOES_MAX || chain.length > 4 * (entryCount + ECHOES_MAX);
     const slowdown = (atMs - task.createdAtMs) / Math.max(1, task.dueMs - task.createdAtMs);
     const count = messages.length * (isCircular ? Math.min(Math.max(1, slowdown), SLOWDOWN_MAX) : 1);
-    const sentUntilMs = Math.max(this.#sentUntilMs.get(node) ?? 0, atMs) + count / SENDS_MAX.perMs;
+    const oldUntilMs = this.#sentUntilMs.get(node) ?? 0;
+    if (oldUntilMs <= atMs) this.#tallies.delete(node);
+    this.#tally(node, event.kind === 'message' ? [...messages, task] : messages);
+
+    const sentUntilMs = Math.max(oldUntilMs, atMs) + count / SENDS_MAX.perMs;
     this.#sentUntilMs.set(node, sentUntilMs);
     return (sentUntilMs - atMs) * SENDS_MAX.perMs;
+  }
+
+  /** Lists the messages that make up the flood of a node, beginning with those that it sends. */
+  listRepeated(node: number): readonly Tally[] {
+    const tallies = [...(this.#tallies.get(node)?.values() ?? [])];
+    const countMax = Math.max(...tallies.map(({ count }) => count));
+    return tallies
+      .filter(({ count }) => count * FREQUENCY_RATIO_MAX >= countMax)
+      .toSorted((a, b) => Number(a.message.node === node) - Number(b.message.node === node));
+  }
+
+  #tally(node: number, messages: readonly Task[]): void {
+    for (const message of messages) {
+      const tallies = this.#tallies.getOrInsertComputed(node, () => new Map());
+      const key = `${getSender(message)} ${message.node} ${message.type}`;
+      const count = (tallies.get(key)?.count ?? 0) + 1;
+      if (count > 1 || tallies.size < TALLIES_MAX) tallies.set(key, { message, count });
+    }
   }
 }
 

@@ -12,6 +12,7 @@ import { blameSnapshotIndex, explainRecursion } from '../load/code-error.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
 import { seemsSnapshot } from '../search/trace.ts';
 import { Breakpoints } from './breakpoints.ts';
+import type { Tally } from './flood-meter.ts';
 import { HealthWatch } from './health-watch.ts';
 import { findLeader, LiveNode } from './live-node.ts';
 import type { Step, Task } from './mailbox.ts';
@@ -31,8 +32,8 @@ import type {
 import { Router } from './router.ts';
 import { Scheduler } from './scheduler.ts';
 import { StepChecker } from './step-checker.ts';
-import { StepRecorder } from './step-recorder.ts';
-import { describeException, describePlace } from './step-text.ts';
+import { type Alarm, StepRecorder } from './step-recorder.ts';
+import { describeException, describePlace, explainFlood, FLOOD_TEXT } from './step-text.ts';
 import { Stepper } from './stepper.ts';
 import type { LoadReport } from './thread.ts';
 import { isOfLoad } from './traffic.ts';
@@ -75,6 +76,7 @@ export class Monitor {
   readonly #optionalStages: readonly Stage[];
   #hasFaultyLinks = false;
   #exception: CodeError | undefined;
+  #flood: CodeError | undefined;
   /** The nodes that have thrown, in the order of their latest exceptions. */
   #thrownNodes: readonly LiveNode[] = [];
   #alarmCount = 0;
@@ -279,16 +281,24 @@ export class Monitor {
     if ('error' in routed) return this.#listener.onFailure(routed.error);
 
     const violation = oldViolation === undefined ? this.#checker.violation : undefined;
-    this.#recorder.addStep(
-      step,
-      routed.tasks,
-      violation && { kind: 'violation', lines: [`violates "${violation.property}"`] },
-    );
+    const { tasks, flood } = routed;
+    let alarm: Alarm | undefined = flood && { kind: 'flood', lines: [FLOOD_TEXT], flood };
+    if (violation !== undefined) alarm = { kind: 'violation', lines: [`violates "${violation.property}"`] };
+    this.#recorder.addStep(step, tasks, alarm);
     this.#breakpoints.observe(step);
     this.#healthWatch.observe(step, this.#hasFaultyLinks);
+    if (flood !== undefined) this.#reportFlood(node, flood);
     if (violation !== undefined) this.#raiseAlarm('violation');
     node.mailbox.finish(step);
     this.#scheduler.pump();
+  }
+
+  #reportFlood({ id }: LiveNode, flood: readonly Tally[]): void {
+    const error = explainFlood(id, this.#recorder.drawFlood(flood));
+    if (!this.#pausesAtAlarm) return this.#listener.onFailure(error);
+    this.#flood ??= error;
+    this.#log(id, FLOOD_TEXT, 'bad');
+    this.#raiseAlarm('flood');
   }
 
   /** An exception crashes its node, as it would a process. The step's messages never leave, but its writes stay. */
@@ -341,6 +351,7 @@ export class Monitor {
       optionalStages: this.#optionalStages,
       violation: this.#checker.violation,
       exception: this.#exception,
+      flood: this.#flood,
       lastThrownId: this.#thrownNodes.findLast(({ exception }) => exception !== undefined)?.id ?? 0,
       alarmCount: this.#alarmCount,
       ...this.#healthWatch.read(atMs, isPaused),
@@ -355,7 +366,7 @@ export class Monitor {
   }
 }
 
-/** A breach of a convention and an overflow of the stack are thrown too. Any other limit ends the whole run. */
+/** A breach of a convention and an overflow of the stack are thrown too. Any other limit of a step ends the run. */
 function isException({ kind, message }: CodeError): boolean {
   return kind === 'exception' || kind === 'convention' || message === explainRecursion([]).message;
 }

@@ -47,7 +47,9 @@ export function findRoutine(run: (id: number, event: NodeEvent) => StepReport): 
     const node = at(nodes, task.node - 1);
     node.mailbox.remove(task);
     const { fields, newEntries, effects, fieldsJson = node.memory.fieldsJson, error } = run(node.id, task.event);
-    if (error !== undefined || 'error' in router.route({ task, atMs: task.dueMs, effects }, 0)) break;
+    if (error !== undefined) break;
+    const routed = router.route({ task, atMs: task.dueMs, effects }, 0);
+    if ('error' in routed || routed.flood !== undefined) break;
 
     const state = { ...fields, log: [] };
     if (newEntries.length > 0 || JSON.stringify(state) !== JSON.stringify(node.state)) changedAtMs = task.dueMs;

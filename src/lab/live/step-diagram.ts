@@ -42,13 +42,18 @@ export class StepDiagram {
     this.#drawn = undefined;
   }
 
+  /** What has stopped the cluster, until the user goes on. */
+  get alarm(): MessageDiagram['alarm'] {
+    return this.#records.findLast(({ alarm, epoch }) => alarm !== undefined && epoch === this.#traffic.epoch)?.alarm;
+  }
+
   read(): MessageDiagram {
-    const { epoch, waiting, summaryRows, heartbeatCount, loadCount } = this.#traffic;
+    const { waiting, summaryRows, heartbeatCount, loadCount } = this.#traffic;
     this.#drawn ??= drawRecords(this.#records);
     const { rows, stepRowCount } = this.#drawn;
 
     // Until the user goes on, nothing follows an alarm, so that its causes have all the room.
-    const alarm = this.#records.findLast((record) => record.alarm !== undefined && record.epoch === epoch)?.alarm;
+    const { alarm } = this;
     const isAtAlarm = alarm !== undefined;
     const nextRows = isAtAlarm ? [] : drawArrows(Infinity, waiting, false);
     const allRows = [...rows];
@@ -123,7 +128,7 @@ function getPeer({ node, received }: StepRecord): number {
 }
 
 function drawHop(hop: Hop): readonly MessageRow[] {
-  const { atMs } = at(hop, 0);
+  const { atMs, floodRows = [] } = at(hop, 0);
   const received = hop.flatMap((record) => record.received ?? []);
   const lost = hop.flatMap((record) => record.lost);
 
@@ -136,7 +141,7 @@ function drawHop(hop: Hop): readonly MessageRow[] {
   const noteRows = [...groups.values()].flatMap((alike) => drawNotes(atMs, alike));
   const isMinor = noteRows.every((row) => row.isMinor === true);
   const receivedRows = drawArrows(atMs, received, false).map((row) => ({ ...row, isMinor }));
-  return [...receivedRows, ...noteRows, ...drawArrows(atMs, lost, true)];
+  return [...floodRows, ...receivedRows, ...noteRows, ...drawArrows(atMs, lost, true)];
 }
 
 function drawNotes(atMs: number, alike: readonly Outcome[]): readonly MessageRow[] {

@@ -4,10 +4,11 @@ import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import type { ArrowRow } from '../../dashboard/state/message-rows.ts';
 import { at } from '../../lib/assert.ts';
 import type { Language } from '../languages.ts';
+import type { Tally } from './flood-meter.ts';
 import type { LiveNode } from './live-node.ts';
 import { compareTasks, getSender, type Step, type Task } from './mailbox.ts';
 import { type Arrow, RECORDS_MAX, type StepRecord, type TrafficUpdate } from './protocol.ts';
-import { RepeatCounter } from './repeats.ts';
+import { RepeatCounter, type Series } from './repeats.ts';
 import type { Routine } from './routine.ts';
 import type { Scheduler } from './scheduler.ts';
 import { createNote, describeCause, describeMessage, describeStep, formatName } from './step-text.ts';
@@ -17,6 +18,8 @@ import { TrafficClassifier, WEIGHT } from './traffic.ts';
 const COUNTED_STEPS_MAX = 40;
 /** At most this many messages are drawn as waiting from one sender, and as lost in one step. */
 const ARROWS_MAX = 20;
+/** This is enough for a different request to each peer, and a different reply. */
+const FLOOD_ROWS_MAX = 8;
 
 /** The step that has set a timer, or sent a message. */
 interface Origin {
@@ -31,9 +34,10 @@ interface NumberedStep extends Pick<StepRecord, 'id' | 'causeId' | 'epoch'> {
   readonly messages: readonly Task[];
 }
 
-interface Alarm {
+export interface Alarm {
   readonly kind: AlarmKind;
   readonly lines: readonly string[];
+  readonly flood?: readonly Tally[];
 }
 
 export class StepRecorder {
@@ -104,6 +108,8 @@ export class StepRecorder {
     const messages = tasks.filter(({ event }) => event.kind === 'message');
     const weight = this.#classifier.classify(step, messages);
     const causeId = isMessage ? this.#origins.get(task)?.id : undefined;
+    // The messages of a flood need the room more than the rows before it.
+    if (alarm?.flood !== undefined) this.beginEpoch();
     const numberedStep = { id: origin.id, causeId, epoch: this.#epoch, step, messages };
 
     if (alarm !== undefined) {
@@ -135,10 +141,22 @@ export class StepRecorder {
       newRecords: this.#newRecords.splice(0),
       epoch: this.#epoch,
       waiting: waiting.map((task) => this.#describeMessage(task)),
-      summaryRows: [...(this.#loadRow === undefined ? [] : [this.#loadRow]), ...this.#drawRepeats()],
+      summaryRows: [
+        ...(this.#loadRow === undefined ? [] : [this.#loadRow]),
+        ...this.#drawRepeats(this.#repeats.list()),
+      ],
       heartbeatCount: this.#heartbeatCount,
       loadCount: this.#loadCount,
     };
+  }
+
+  /** Draws the messages of a flood. Their steps must have been added, which tells requests from replies. */
+  drawFlood(tallies: readonly Tally[]): readonly ArrowRow[] {
+    const series = tallies.map(({ message, count }) => {
+      const isLost = message.dueMs === Infinity || at(this.#nodes, message.node - 1).status === 'crashed';
+      return { message, count, isLost, atMs: this.#clock.nowMs };
+    });
+    return this.#drawRepeats(series).slice(0, FLOOD_ROWS_MAX);
   }
 
   /** A pause adds no load, so what is left of it can be stepped through like any other write. */
@@ -170,9 +188,9 @@ export class StepRecorder {
   }
 
   /** A message that repeats on several links has one row for all of them. */
-  #drawRepeats(): readonly ArrowRow[] {
+  #drawRepeats(series: readonly Series[]): readonly ArrowRow[] {
     const rows = new Map<string, ArrowRow>();
-    for (const { message, atMs, isLost, count } of this.#repeats.list()) {
+    for (const { message, atMs, isLost, count } of series) {
       const { from, to, ...text } = this.#describeMessage(message);
       const [caller, peer] = text.isReply ? [to, from] : [from, to];
       const key = JSON.stringify([caller, text, isLost]);
@@ -184,7 +202,7 @@ export class StepRecorder {
   }
 
   /** The steps that have led to an alarm get their rows now, even if they had looked like routine. */
-  #addAlarm(numberedStep: NumberedStep, { kind, lines }: Alarm): void {
+  #addAlarm(numberedStep: NumberedStep, { kind, lines, flood = [] }: Alarm): void {
     let { causeId } = numberedStep;
     for (const countedStep of this.#countedSteps.toReversed()) {
       if (countedStep.id !== causeId) continue;
@@ -193,7 +211,7 @@ export class StepRecorder {
     }
     const record = this.#describe(numberedStep);
     const notes = [...record.notes, ...lines.map((line) => createNote(line, 'bad'))];
-    this.#addRecord({ ...record, notes, alarm: kind });
+    this.#addRecord({ ...record, notes, alarm: kind, floodRows: this.drawFlood(flood) });
   }
 
   #describe({ step, messages, ...ids }: NumberedStep): StepRecord {

@@ -1,6 +1,7 @@
 /** Words what the student's code did in a step, as the lab's reports do. The results are safe to print. */
 
 import type { EventText } from '../../dashboard/state/event-text.ts';
+import { type ArrowRow, formatPeers } from '../../dashboard/state/message-rows.ts';
 import { clip, makePrintable } from '../../dashboard/terminal/text.ts';
 import { formatCount } from '../../lib/units.ts';
 import { type Language, spell } from '../languages.ts';
@@ -9,6 +10,7 @@ import { listChanges } from '../report/diagram.ts';
 import { describeStateMachineCalls, formatLog, formatMessage } from '../report/report-text.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import { type FieldChange, listFieldChanges, listSavedChanges, normalizeName, stripKeys } from './field-text.ts';
+import { SENDS_MAX } from './flood-meter.ts';
 import { getSender, type Step, type Task } from './mailbox.ts';
 import type { Arrow, StepNote } from './protocol.ts';
 import { isRoutineField, type Routine } from './routine.ts';
@@ -23,6 +25,8 @@ const NAME_COLUMNS_MAX = 30;
 export const NO_CHANGE = '→ no visible change';
 
 export const NO_SAVED_CHANGE = 'persists nothing new';
+
+export const FLOOD_TEXT: string = `floods the network with more than ${1000 * SENDS_MAX.perMs} messages per second`;
 
 export interface StepContext {
   readonly language: Language | undefined;
@@ -79,6 +83,20 @@ export function describeStep(step: Step, context: StepContext): readonly StepNot
 export function describeException({ message, location }: CodeError): readonly string[] {
   const place = location === undefined ? [] : [`at ${location.file}:${location.line}: ${location.source}`];
   return [message, ...place].map(makePrintable);
+}
+
+/** @param rows the messages that repeat */
+export function explainFlood(node: number, rows: readonly ArrowRow[]): CodeError {
+  const texts = rows.map(({ name, text, caller, countByPeer, isReply }) => {
+    const peers = formatPeers([...countByPeer.keys()]);
+    const route = isReply ? `from ${peers} to n${caller}` : `from n${caller} to ${peers}`;
+    return `${`${name} ${text}`.trimEnd()} ${route}`;
+  });
+  return {
+    kind: 'limit',
+    message: `n${node} ${FLOOD_TEXT}. These messages repeat: ${texts.join('; ')}.`,
+    remedy: 'Look for a message that is always answered with another, or for a timer that is too short.',
+  };
 }
 
 /** Names the node and the event of a step, for the report of an error. */

@@ -146,6 +146,18 @@ describe('a message that repeats without effect', () => {
   });
 });
 
+test('a flood from a timer stops a run, and its messages are drawn although they are lost', async () => {
+  const lab = ThreadlessLab.startEdited([
+    ['150 + 150 * this.io.random()', '1e6'],
+    ["this.io.setTimer('heartbeat', 50);", "this.io.setTimer('heartbeat', 1);"],
+    ['for (const peer of this.io.peers) this.replicate(peer);', 'for (let i = 0; i < 50; i++) this.replicate(2);'],
+  ]);
+  lab.cut([1, 2]);
+  await lab.timeOut(1);
+  expect(await lab.runUntil('term 9')).toBe('stopped at the flood');
+  expect(lab.text).toMatch(/n1>lost n2 AppendEntries .* ×\d+\nn1 timer "heartbeat" fires.*\nn1 floods the network/);
+});
+
 describe('a leader that has kept its election timer', () => {
   const KEEPS_TIMER: Edit = ["this.io.clearTimer('election');", ''];
 

@@ -59,11 +59,11 @@ export class SteppedLab {
   }
 
   /** Draws the screen of a new dashboard after these keys. */
-  async draw(size: Size, keys = 'i', isReady = (_screen: string) => true): Promise<string> {
+  async draw(size: Size, keys: string | readonly string[] = 'i', isReady = (_screen: string) => true): Promise<string> {
     const session = new DashboardSession(this.source, () => undefined);
     onTestFinished(() => session.close());
     session.subscribe(() => undefined);
-    session.handleKeys(splitKeys(keys, {}));
+    session.handleKeys(typeof keys === 'string' ? splitKeys(keys, {}) : keys);
     await setImmediate();
     await until('the screen is ready', () => isReady(drawScreen(session.getState(), size)));
     return drawScreen(session.getState(), size);

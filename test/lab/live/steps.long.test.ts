@@ -8,6 +8,7 @@ import { RECORDS_MAX } from '../../../src/lab/live/protocol.ts';
 import { OWN_LIMITS } from '../../../src/lab/run-lab.ts';
 import { CONDITIONS } from '../../../src/script/conditions.ts';
 import { SMALL_TERMINAL } from '../../dashboard/support.ts';
+import { until } from '../../support/until.ts';
 import { NEEDS_LANGUAGES, writeNode } from '../adapters/nodes.ts';
 import type { Edit } from '../fixtures.ts';
 import { createNodeSource, writeFiles } from '../student-files.ts';
@@ -90,6 +91,21 @@ describe('a step', () => {
     expect(await lab.draw(SMALL_TERMINAL)).toMatch(
       /election +0\.\d\ds[^]*n5 timer[^]*candidate, term 1[^]*next ●──►[^]*next │ +(● +){4}from n2 n3 n4 n5: RequestVote/,
     );
+  });
+
+  test('shows its timers before a long list of fields, and the first step can be reached', async () => {
+    const fill =
+      "for (const peer of this.io.peers) this.progress.set(peer, { id: peer, label: 'x'.repeat(20) + peer });";
+    const lab = await SteppedLab.startEdited([
+      ["this.role = 'leader';", `this.role = 'leader'; this.progress = new Map(); ${fill}`],
+    ]);
+    await lab.run('timeout n1', 'step', 'step');
+    expect(await lab.draw(SMALL_TERMINAL)).toMatch(/n1 → leader[^]*sets "heartbeat"[^]*…/);
+
+    const rowCount = lab.listRows().length;
+    for (const keys of [['home'], Array.from({ length: rowCount }, () => 'upArrow')]) {
+      expect(await lab.draw(SMALL_TERMINAL, ['i', ...keys])).toMatch(/n5 start → follower[^]*forced to time out/);
+    }
   });
 
   test('stops at a timer that only prints, as in a first attempt', async () => {
@@ -204,6 +220,65 @@ test('at full speed, an election folds as in a pause, the load takes one row, an
   for (let i = 0; i < RECORDS_MAX; i++) await lab.run('heal');
   await lab.run('pause');
   expect(lab.listRows().join()).not.toContain('RequestVote');
+});
+
+test('the rows without a change stay in sight while the cluster runs, and after a run', async () => {
+  const lab = await SteppedLab.startEdited([
+    NEVER_TIMES_OUT,
+    ['if (m.leaderCommit >', 'if (m.entries.length > 0 && m.leaderCommit >'],
+  ]);
+  const ignoredCommit = (index: number): RegExp =>
+    new RegExp(`entries=\\[\\] leaderCommit=${index}[^]*→ no visible change`);
+  await lab.run(...ELECT_N1, 'set x 1', 'run until term 9 within 200ms');
+  expect(await lab.draw({ width: 80, height: 27 })).toMatch(ignoredCommit(1));
+
+  await lab.run('resume', 'set y 2');
+  await until('the commit is sent', () => /leaderCommit=2[^]*n1 → no visible change$/.test(lab.listRows().join('\n')));
+  expect(await lab.draw(SMALL_TERMINAL)).toMatch(/leaderCommit=2[^]*→ no visible change/);
+  await lab.run('pause');
+  expect(await lab.draw(SMALL_TERMINAL)).toMatch(/→ no visible change/);
+});
+
+test('the line about an exception names the latest that keeps its node down', async () => {
+  const lab = await SteppedLab.startEdited([['else this.startElection();', 'else this.log[9].term;']]);
+  const readAlert = async (...commands: readonly string[]): Promise<string | undefined> => {
+    await lab.run(...commands);
+    return /n\d/.exec(lab.source.read().summary.alert ?? '')?.[0];
+  };
+  expect(await readAlert('timeout n2', 'timeout n4', 'timeout n3')).toBe('n3');
+  expect(await readAlert('restart n3', 'run until leader within 1ms')).toBe('n4');
+  expect(await readAlert('restart n2', 'timeout n2')).toBe('n2');
+});
+
+describe('a flood', () => {
+  const REFUSALS = /n1[^]*AppendEntries term=1[^]*×\d+[^]*success=false[^]*×\d+[^]*n1 floods the network/;
+
+  test('pauses below the messages that repeat, crashes no node, and is measured anew after Space', async () => {
+    const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT, REFUSES_ALL], 'reference.ts', 'atViolation');
+    await lab.run('timeout n1');
+    await lab.waitFor('the cluster pauses', ({ isPaused }) => isPaused);
+    expect(await lab.draw(SMALL_TERMINAL, '')).toMatch(REFUSALS);
+    expect(lab.source.read().summary).toMatchObject({
+      verdict: { tone: 'bad' },
+      alert: expect.stringMatching(/^Look/),
+    });
+    expect(lab.view.nodes.map(({ status }) => status)).not.toContain('crashed');
+
+    const { stepCount } = lab.view;
+    await lab.run('resume');
+    await lab.waitFor('the cluster pauses again', ({ alarmCount }) => alarmCount === 2);
+    expect(lab.view.stepCount - stepCount).toBeGreaterThan(100);
+    await lab.run('crash n1', 'run until n1 crashed');
+    expect(lab.source.read().summary.alert).toBeUndefined();
+  });
+
+  test('ends the run if nothing pauses, with the messages and their nodes', async () => {
+    const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT, REFUSES_ALL], 'reference.ts', 'never');
+    await lab.run('timeout n1');
+    expect((await lab.source.cluster.ended)?.message).toMatch(
+      /^n1 floods .* AppendEntries term=1 .* from n1 to n2 n3 n4 n5; AppendEntriesReply .*success=false.* from n2 n3 n4 n5 to n1\.$/,
+    );
+  });
 });
 
 describe('a forced timeout', () => {
