@@ -186,8 +186,9 @@ function isEmpty({ text, calls }: StepNote): boolean {
 /** The other fields come last, because a small terminal cuts off the end, and only they are also in the details. */
 function joinResult(checkedText: string, calls: string, changesText: string): string {
   const rest = [calls, changesText].filter((text) => text !== '').join(' · ');
-  if (changesText !== '' && checkedText.endsWith(NO_CHANGE))
+  if (changesText !== '' && checkedText.endsWith(NO_CHANGE)) {
     return `${checkedText.slice(0, -NO_CHANGE.length)}→ ${rest}`;
+  }
   return rest === '' ? checkedText : `${checkedText} · ${rest}`;
 }
 

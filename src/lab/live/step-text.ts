@@ -10,7 +10,6 @@ import { listChanges } from '../report/diagram.ts';
 import { describeStateMachineCalls, formatLog, formatMessage } from '../report/report-text.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import { type FieldChange, listFieldChanges, listSavedChanges, normalizeName, stripKeys } from './field-text.ts';
-import { SENDS_MAX } from './flood-meter.ts';
 import { getSender, type Step, type Task } from './mailbox.ts';
 import type { Arrow, StepNote } from './protocol.ts';
 import { isRoutineField, type Routine } from './routine.ts';
@@ -26,7 +25,8 @@ export const NO_CHANGE = '→ no visible change';
 
 export const NO_SAVED_CHANGE = 'persists nothing new';
 
-export const FLOOD_TEXT: string = `floods the network with more than ${1000 * SENDS_MAX.perMs} messages per second`;
+/** It names no rate, because a slow machine keeps a flood below the rate at which it would run. */
+export const FLOOD_TEXT = 'floods the network';
 
 export interface StepContext {
   readonly language: Language | undefined;

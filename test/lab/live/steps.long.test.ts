@@ -108,6 +108,17 @@ describe('a step', () => {
     }
   });
 
+  test('keeps the count of a repeated message that is too long for its lines', async () => {
+    const lab = await SteppedLab.startEdited([
+      NEVER_TIMES_OUT,
+      REFUSES_ALL,
+      ['return this.replicate(from);', 'return;'],
+      ["type: 'AppendEntries',", "type: 'AppendEntries', note: 'word '.repeat(30),"],
+    ]);
+    await lab.run(...ELECT_N1, 'set x 1', 'run until term 9 within 1s', 'resume');
+    expect(await lab.draw(SMALL_TERMINAL)).toMatch(/… ×\d+/);
+  });
+
   test('stops at a timer that only prints, as in a first attempt', async () => {
     const lab = await SteppedLab.startEdited([
       ['else this.startElection();', "else { console.log('my turn'); this.resetTimer(); }"],
@@ -227,10 +238,8 @@ test('the rows without a change stay in sight while the cluster runs, and after 
     NEVER_TIMES_OUT,
     ['if (m.leaderCommit >', 'if (m.entries.length > 0 && m.leaderCommit >'],
   ]);
-  const ignoredCommit = (index: number): RegExp =>
-    new RegExp(`entries=\\[\\] leaderCommit=${index}[^]*→ no visible change`);
   await lab.run(...ELECT_N1, 'set x 1', 'run until term 9 within 200ms');
-  expect(await lab.draw({ width: 80, height: 27 })).toMatch(ignoredCommit(1));
+  expect(await lab.draw({ width: 80, height: 27 })).toMatch(/entries=\[\] leaderCommit=1[^]*→ no visible change/);
 
   await lab.run('resume', 'set y 2');
   await until('the commit is sent', () => /leaderCommit=2[^]*n1 → no visible change$/.test(lab.listRows().join('\n')));
@@ -276,7 +285,7 @@ describe('a flood', () => {
     const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT, REFUSES_ALL], 'reference.ts', 'never');
     await lab.run('timeout n1');
     expect((await lab.source.cluster.ended)?.message).toMatch(
-      /^n1 floods .* AppendEntries term=1 .* from n1 to n2 n3 n4 n5; AppendEntriesReply .*success=false.* from n2 n3 n4 n5 to n1\.$/,
+      /^n1 floods the network\. .* AppendEntries term=1 .* from n1 to n2 n3 n4 n5; AppendEntriesReply .*success=false.* from n2 n3 n4 n5 to n1\.$/,
     );
   });
 });
