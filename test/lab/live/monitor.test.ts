@@ -79,9 +79,9 @@ describe('a step', () => {
     const lab = ThreadlessLab.startEdited([
       ['onMessage(from: number, m: Message) {', 'seen = { count: 0 }; onMessage(from, m) { this.seen.count += 1;'],
     ]);
-    await lab.elect(1);
+    await lab.timeOut(1);
+    await lab.step(4);
     expect(lab.text.split('\n').filter((row) => row.includes('seen'))).toEqual([
-      'n1 → changes seen.count',
       'n2 n3 n4 n5 → sets "election" · changes seen.count',
       'n1 → changes seen.count',
     ]);
