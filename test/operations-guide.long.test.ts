@@ -1,4 +1,4 @@
-/** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
+/** Runs each procedure of the guides for operators from their own text, and then compares the data. */
 
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,11 +16,16 @@ import { runInProcess } from './cli/fake-context.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { temporaryDirectory } from './support/directories.ts';
 import { findFreePorts } from './support/ports.ts';
-import { ROOT, findCodeBlocks, readPage } from './support/readme.ts';
+import { GUIDES, ROOT, findCodeBlocks } from './support/readme.ts';
 import { probeMount, requireKernel, requireLinux, requirePrograms } from './support/requirements.ts';
 import { startEtcd } from './support/transports.ts';
 
-const GUIDE = readPage('src/guides/operations.md');
+const RUN_TAGS = Array.from(readFileSync(import.meta.filename, 'utf8').matchAll(/readBlock\('([\w-]+)'/g), (match) =>
+  at(match, 1),
+);
+
+/** The guides for operators are those with a block that this file runs. */
+const GUIDE = [...GUIDES.values()].filter((page) => listTags(page).some((tag) => RUN_TAGS.includes(tag))).join('\n');
 
 /** The blocks that this file does not run, each with the reason. */
 const OTHER_BLOCKS = {
@@ -47,6 +52,11 @@ beforeEach(async () => {
   storeAddress = `127.0.0.1:${firstPort}`;
   etcdAddress = `127.0.0.1:${firstPort + 8}`;
 });
+
+/** Lists the tags of the code blocks in a text. A block without a tag is listed under its language. */
+function listTags(text: string): readonly string[] {
+  return Array.from(text.matchAll(/^ *```(?:\w+ )?(.+)$/gm), (match) => at(match, 1));
+}
 
 /** Returns a block of the guide, with the addresses of this test and the executable of this build. */
 function readBlock(tag: string, servePort = firstPort): string {
@@ -133,15 +143,12 @@ async function deleteKeys(address: string, prefix: string): Promise<void> {
 }
 
 test('every block of the guide is run here, or listed with a reason', () => {
-  const source = readFileSync(import.meta.filename, 'utf8');
-  const runTags = Array.from(source.matchAll(/readBlock\('([\w-]+)'/g), (match) => at(match, 1));
-  const guideTags = Array.from(GUIDE.matchAll(/^ *```\w+ ?(.*)$/gm), (match) => at(match, 1));
-  expect(new Set(guideTags)).toEqual(new Set([...runTags, ...Object.keys(OTHER_BLOCKS)]));
+  expect(new Set(listTags(GUIDE))).toEqual(new Set([...RUN_TAGS, ...Object.keys(OTHER_BLOCKS)]));
 });
 
 test('every section about an emergency has a block that is run here', () => {
   const [list = ''] = /\*\*Something is wrong.*?\n- /s.exec(GUIDE) ?? [];
-  const sections = GUIDE.split(/^## /m).filter((section) => section.startsWith('When '));
+  const sections = GUIDE.split(/^##? /m).filter((section) => section.startsWith('When '));
   expect(list.match(/#when-/g)).toHaveLength(sections.length);
   expect(sections.filter((section) => !/```sh \w/.test(section))).toEqual([]);
 });

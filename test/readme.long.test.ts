@@ -15,6 +15,7 @@ import { findFreePorts } from './support/ports.ts';
 import {
   ROOT,
   findCodeBlocks,
+  findSection,
   makeProject,
   readPage,
   replaceDocumentedPorts,
@@ -34,7 +35,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
  * Jest, and the third is for `node:test`.
  */
 const globalSetups = Array.from(
-  readPage('src/guides/cluster-in-tests.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
+  findSection('One store for many test files').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
 );
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);

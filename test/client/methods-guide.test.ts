@@ -2,9 +2,9 @@
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { findSection } from '../support/readme.ts';
 
 const API = readFileSync(new URL('../../src/client/api.ts', import.meta.url), 'utf8');
-const GUIDE = readFileSync(new URL('../../src/guides/client.md', import.meta.url), 'utf8');
 
 const findAll = (text: string, pattern: RegExp): string[] =>
   Array.from(text.matchAll(pattern), ([, found = '']) => found);
@@ -23,7 +23,7 @@ function listMethods(interfaceName: string, prefix: string) {
 }
 
 const METHODS = [...listMethods('ClusterClient', ''), ...listMethods('Transaction', 'tx.')];
-const [SECTION = ''] = findAll(GUIDE, /^## Methods$(.*?)^## /gms);
+const SECTION = findSection('Methods');
 const ROWS = findAll(SECTION, /^\| (`.*)\|$/gm).map((row) => {
   const [call = '', , options = '', errors = ''] = row.split('|');
   return { call: call.trim().slice(1, -1), options: findAll(options, /`(\w+)`/g), codes: findAll(errors, /`(\w+)`:/g) };
