@@ -27,7 +27,7 @@ import type { PeerStore } from './peer-store.ts';
 /** This empty file records that an initial member was told to join before its first term. */
 const JOINED_FILE = 'joined';
 const JOINING_TEXT =
-  'has no data, and was started with --join, now or earlier, so it waits for a leader. Add it to the cluster, as "New disk" in the guide "Operate a store" says; or, to begin a new store, start it without --join on a new --data directory';
+  'has no data, and was started with --join, now or earlier, so it waits for a leader. Add it to the cluster, as "New disk" in the guide "Repair a store" says; or, to begin a new store, start it without --join on a new --data directory';
 
 /** A shorter wait is not logged, because nodes that are started together need about this long to meet. */
 const WAIT_NOTICE_MS = 1000;
@@ -193,7 +193,7 @@ export class FirstStart {
     const startRemedy = `${haveAllAnswered ? 'See the status of' : 'Start'} ${names.length === 1 ? 'that node' : 'them'}`;
     const lossRemedy =
       options.memberAddressPolicy === 'needed'
-        ? 'start it with --join, as "New disk" in the guide "Operate a store" says'
+        ? 'start it with --join, as "New disk" in the guide "Repair a store" says'
         : 'replace it';
     const reason = 'a new store begins only when all its first members have met';
     return `has no data, and waits for ${names.join(', ')}: ${reason}. ${startRemedy}; or, if this node has lost its data, ${lossRemedy}`;
