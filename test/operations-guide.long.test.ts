@@ -34,6 +34,7 @@ const OTHER_BLOCKS = {
   'start-and-write': 'readme.long.test.ts runs it',
   systemd: 'it needs systemd as the first process; guides.long.test.ts checks the options of its command',
   lsm: 'its dashboard needs a terminal; readme.test.ts runs that demo without one',
+  js: 'it is one call of connect(), with the addresses of other machines',
 };
 
 const HAS_ETCDUTL = requirePrograms('etcdutl').skip !== true;

@@ -1,6 +1,6 @@
 /**
  * Lists the transports over which a client can reach a store. All must behave alike, except for the differences from a
- * real etcd that src/guides/client.md lists.
+ * real etcd that src/guides/etcd.md lists.
  */
 
 import { rmSync } from 'node:fs';
