@@ -60,6 +60,26 @@ describe('the documentation', () => {
 
   test('program 1 prints what its comments say', () => expectDocumentedOutput(1, folder));
 
+  test('the first example of a lock writes its report, and releases the lock', async () => {
+    await using client = cluster.client();
+    const makeReport = async (): Promise<string> => `locks: ${(await client.scan('locks/')).length}`;
+    await compileExample(findCodeBlocks('lock').join(''))({ client, makeReport });
+    expect(await client.getText('report')).toBe('locks: 1');
+    expect(await client.clear('')).toBe(1);
+  });
+
+  test('the first example of a watch prints a new value and a deletion', async () => {
+    await using client = cluster.client();
+    const lines: string[] = [];
+    const console = { log: (line: string) => lines.push(line) };
+    const watching = compileExample(findCodeBlocks('watch').join(''))({ client, console });
+    await client.set('config/color', 'green');
+    await client.delete('config/color');
+    await expect.poll(() => lines).toEqual(['config/color=green', 'config/color was deleted']);
+    await client.close();
+    await watching;
+  });
+
   test('one application server wins the leader lock, and the other takes over when the lock is deleted', async () => {
     const servers = [1, 2].map((id) => startServerProgram(findCodeBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);

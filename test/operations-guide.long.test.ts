@@ -223,7 +223,7 @@ test('each recipe that adds a voter goes on to wait for it', () => {
 test.each([
   ['## When a disk damages data', '```sh'],
   ['If you need all the data', '--engine'],
-  ['**To move a live store**', 'save'],
+  ['## Move a live store', 'Save'],
   ['## Export and import', '```sh'],
   ['To change the engine', 'snapshot save'],
   ['For millions of keys', 'backup'],

@@ -1,4 +1,4 @@
-/** Starts the nodes of a restored cluster as separate processes, and repairs it as the operations guide says. */
+/** Starts the nodes of a restored cluster as separate processes, and repairs it as src/guides/repair.md says. */
 
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';

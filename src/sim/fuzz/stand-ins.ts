@@ -2,9 +2,8 @@
  * Plays an operator whose volumes are not mounted in time. Members start on an empty folder, which stands in for their
  * directory, and get their own back later. In between, nodes are killed, members change, and some run on old copies.
  *
- * 1. No acknowledged write is missing at any time. The operator avoids only the situations that the operations guide
- *    names: a copy that nobody can detect, and all initial members on empty folders that nobody has refused or told to
- *    join.
+ * 1. No acknowledged write is missing at any time. The operator avoids only the situations that guides/limits.md names:
+ *    a copy that nobody can detect, and all initial members on empty folders that nobody has refused or told to join.
  * 2. Stand-ins leave no trace. Once every member has its own directory, all are healthy without any remedy.
  */
 

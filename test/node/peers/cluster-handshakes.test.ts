@@ -206,7 +206,7 @@ describe.each(STARTS)('$nodes', ({ hasSnapshot }) => {
     for (const id of [1, 2]) expect(listProblems(cluster, id)).toContain(`refused by n3: n${id} runs on an old copy`);
   });
 
-  // The operations guide states these two limits.
+  // src/guides/limits.md states these two limits.
   test('serve on if they have elected a leader before the refusal', () => {
     const cluster = createOldCopies();
     for (const id of [1, 2, 3]) startAndSettle(cluster, id);
