@@ -98,10 +98,41 @@ async function checkOrderRecipe(run: FaultRun): Promise<void> {
   run.check(total === initialStock, `The stock and the orders add up to ${total}, not ${initialStock}`);
 }
 
+/** An order that is repeated after `unknown` takes one apple. Its keys get a prefix, apart from those above. */
+async function checkRetryRecipe(run: FaultRun): Promise<void> {
+  const program = compileExample(
+    findCodeBlocks('retry')
+      .join('')
+      .replaceAll(/(?:stock|orders)\//g, 'retried/$&'),
+  );
+  const initialStock = 1000;
+  const placedIds: number[] = [];
+  let orderCount = 0;
+  await run.client.set('retried/stock/apples', String(initialStock));
+
+  await run.spawnAndJoin(async (process) => {
+    const console = { error: (text: string) => text.includes('may not have') && run.count('an order is unknown') };
+    const globals = { client: process.client, sleep: (ms: number) => process.sleep(ms), console, OxideError };
+    while (run.hasFaults) {
+      const id = orderCount++;
+      await program({ ...globals, crypto: { randomUUID: () => id } });
+      placedIds.push(id);
+      await process.sleep(run.random.int(1, 1000));
+    }
+  });
+
+  const [stock, orders] = await run.client.transaction((tx) =>
+    Promise.all([tx.getText('retried/stock/apples'), tx.scan('retried/orders/')]),
+  );
+  run.check(Number(stock) + orders.length === initialStock, `${orders.length} orders have left a stock of ${stock}`);
+  const keys = new Set(orders.map(({ key }) => String(key)));
+  for (const id of placedIds) run.check(keys.has(`retried/orders/${id}`), `Order ${id} is missing`);
+}
+
 test('the recipes for a leader, a configuration, a scheduled job and orders work under random faults', SEARCH, () =>
   searchFaults(
     listSeeds(scaleIterations(69)),
-    [checkLeaderRecipe, checkConfigRecipe, checkCronRecipe, checkOrderRecipe],
-    ['a server leads', 'the job runs', 'a server skips the job', 'an order is placed'],
+    [checkLeaderRecipe, checkConfigRecipe, checkCronRecipe, checkOrderRecipe, checkRetryRecipe],
+    ['a server leads', 'the job runs', 'a server skips the job', 'an order is placed', 'an order is unknown'],
   ),
 );
