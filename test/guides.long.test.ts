@@ -221,9 +221,11 @@ describe('the documentation', () => {
   });
 
   test('mentions only commands and options that exist', () => {
-    const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
+    const matches = PAGES.join('\n').matchAll(
+      /^ *```(?:sh|console)[^\n]*\n(?<block>.*?)^ *```$|^\| `(?<cell>[^`]+)`/gms,
+    );
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
-    const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
+    const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&>\n]*)?/g));
     expect(lines).not.toEqual([]);
     for (const [line, name = '', rest = ''] of lines) {
       expect(() => parseCommandLine([name, ...rest.split(' ').filter(Boolean)]), line).not.toThrow();
