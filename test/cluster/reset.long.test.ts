@@ -112,17 +112,21 @@ describe.each(['channel', 'tcp'] as const)('a real cluster over %s', (transport)
   });
 });
 
+async function readByHttp(address: string): Promise<string> {
+  const response = await fetch(`http://${address}/v3/kv/range`, { method: 'POST', body: `{"key":"${btoa('a')}"}` });
+  return await response.text();
+}
+
+async function readByLines(address: string): Promise<string> {
+  const lines = '{"Get":{"key":"a"}}\n{"Txn":{"if":[],"then":[{"Get":{"key":"a"}}]}}\n';
+  return (await sendAndReadLines(getPort(address), lines, 2)).join();
+}
+
 describe('a real cluster with client ports', () => {
   const getCluster = sharedCluster({ clientPorts: true });
-  const KEY = btoa('key');
 
   test('fails no read while it is healthy', async () => {
     const cluster = await getCluster();
-    const readByHttp = async (address: string): Promise<string> =>
-      (await fetch(`http://${address}/v3/kv/range`, { method: 'POST', body: `{"key":"${KEY}"}` })).text();
-    const LINES = '{"Get":{"key":"a"}}\n{"Txn":{"if":[],"then":[{"Get":{"key":"a"}}]}}\n';
-    const readByLines = async (address: string): Promise<string> =>
-      (await sendAndReadLines(getPort(address), LINES, 2)).join();
     // A node's first transaction also opens its session, which is a write.
     await Promise.all(cluster.nodes.map(({ client }) => readByLines(client)));
 
