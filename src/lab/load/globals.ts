@@ -4,6 +4,7 @@
  */
 
 import { inspect } from 'node:util';
+import type { CodeError } from '../protocol.ts';
 
 /** The remedy for every kind of asynchronous code. */
 export const ASYNC_REMEDY =
@@ -48,6 +49,10 @@ export const REMEDY_BY_REFUSED_NAME: ReadonlyMap<string, string> = new Map(
   REFUSALS.flatMap(([remedy, names]) => names.split(/\s+/).map((name) => [name, remedy] as const)),
 );
 
+/** The globals to which people add helpers. */
+const EXTENDED_GLOBALS =
+  'Object Function Array Map Set WeakMap Iterator String Number BigInt Boolean RegExp Error Uint8Array Math JSON';
+
 /** Ends the current event with an error. */
 type Reject = (message: string, remedy: string) => never;
 
@@ -91,6 +96,34 @@ export function createGuardedGlobals(reject: Reject): Record<string, unknown> {
     if (name in globalThis) globals[name] = applyOverrides(Reflect.get(globalThis, name), overrides);
   }
   return globals;
+}
+
+/**
+ * Explains an exception that arises only because all nodes of a process share the built-in objects, so that each start
+ * defines the same property again. Returns undefined for any other exception.
+ *
+ * @param replacements the values that the student's code has instead of globals
+ */
+export function explainRedefinition(
+  thrown: unknown,
+  replacements: Readonly<Record<string, unknown>>,
+): CodeError | undefined {
+  const key = thrown instanceof TypeError ? /^Cannot redefine property: (.*)/.exec(thrown.message)?.[1] : undefined;
+  // The built-in objects have these properties by themselves.
+  if (key === undefined || key === 'length' || key === 'prototype') return undefined;
+
+  const builtIns = EXTENDED_GLOBALS.split(' ').flatMap((name) => {
+    const value: { prototype?: object } = replacements[name] ?? Reflect.get(globalThis, name);
+    return [[name, value] as const, [`${name}.prototype`, value.prototype ?? {}] as const];
+  });
+  const [name] =
+    builtIns.find(([, object]) => Reflect.getOwnPropertyDescriptor(object, key)?.configurable === false) ?? [];
+  if (name === undefined) return undefined;
+  return {
+    kind: 'convention',
+    message: `The lab cannot run this definition of ${name}.${key}, because each node would repeat it on the same object.`,
+    remedy: 'Write a function of your own instead, or add configurable: true to the definition.',
+  };
 }
 
 /** A correct node overwrites an uninitialized buffer before it reads it, so zeros are as good as the old content. */

@@ -15,6 +15,7 @@ import {
   explainRecursion,
   formatValue,
 } from './code-error.ts';
+import { explainRedefinition } from './globals.ts';
 import { LoopCounter } from './loops.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources, type SourceSnapshot } from './sources.ts';
@@ -57,6 +58,7 @@ export function loadProgram(path: string, options?: LoadOptions): StudentProgram
 
 class LoadedProgram implements StudentProgram {
   readonly #sandbox = new Sandbox();
+  readonly #globals = this.#sandbox.createGlobals();
   readonly #sources: Sources;
   readonly #loopCounter: LoopCounter;
   readonly #instances: (Instance | undefined)[] = [];
@@ -67,7 +69,7 @@ class LoadedProgram implements StudentProgram {
     this.#options = options;
     this.#loopCounter = new LoopCounter((loop) => options?.onIteration(loop));
     const globals = {
-      ...this.#sandbox.createGlobals(),
+      ...this.#globals,
       __countIteration: (loop: number) => this.#countIteration(loop),
     };
     this.#sources = new Sources(path, globals, this.#loopCounter, (file) => options?.onFile?.(file), options?.snapshot);
@@ -179,7 +181,9 @@ class LoadedProgram implements StudentProgram {
         ? `${thrown.name}: ${getErrorMessage(thrown)}`
         : `The node throws ${formatValue(thrown)}.`;
     const details: CodeError =
-      thrown instanceof CodeErrorException ? thrown.details : { kind: 'exception', message: text };
+      thrown instanceof CodeErrorException
+        ? thrown.details
+        : (explainRedefinition(thrown, this.#globals) ?? { kind: 'exception', message: text });
     const location = details.location ?? (details.kind === 'syntax' ? undefined : stack[0]);
     return {
       ...details,

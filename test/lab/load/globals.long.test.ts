@@ -9,6 +9,7 @@ import { REMEDY_BY_REFUSED_NAME } from '../../../src/lab/load/globals.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import { skipBecause } from '../../support/requirements.ts';
 import { createNodeSource, writeFiles } from '../student-files.ts';
+import { findCodeError } from '../verdicts.ts';
 import { readError, readState } from './events.ts';
 
 const splitWords = (text: string): readonly string[] => text.trim().split(/\s+/);
@@ -108,6 +109,29 @@ test.each([
     message: `The lab cannot run ${name}, because every run must be repeatable.`,
     location: { line: 7 },
   });
+});
+
+test.for([
+  ["Object.defineProperty(Array.prototype, 'final', { get() { return this.at(-1); } });", '', 'Array.prototype.final'],
+  ['Object.defineProperties(Math, { limit: { value() {} } });', '', 'Math.limit'],
+  ['', "x = Object.defineProperty(Map, 'make', { value() {} });", 'Map.make'],
+] as const)(
+  'refuses a property of a built-in object that the next node defines again: %s%s',
+  async ([top, members, name]) => {
+    // The check has its own process, so the property does not stay in this one.
+    const result = await runLab(writeFiles(createNodeSource('', { top, members })), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({
+      kind: 'convention',
+      message: expect.stringContaining(`cannot run this definition of ${name},`),
+      remedy: expect.stringContaining('function'),
+      location: { source: expect.stringContaining('Object.define') },
+    });
+  },
+);
+
+test.each(['own', 'length'])('the property %s that a node defines twice on its own object is its exception', (name) => {
+  const body = `const a = {}; for (const value of [1, 2]) Object.defineProperty(a, '${name}', { value });`;
+  expect(readError(createNodeSource(body))).toMatchObject({ kind: 'exception' });
 });
 
 test('refuses the clock of Temporal, but not its arithmetic', NEEDS_TEMPORAL, () => {
