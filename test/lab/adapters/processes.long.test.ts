@@ -9,7 +9,8 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ChildProgram } from '../../../src/lab/adapters/child-program.ts';
 import { compile } from '../../../src/lab/adapters/compile.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
-import { requireLinux } from '../../support/requirements.ts';
+import { readSkeleton } from '../../../src/lab/skeleton.ts';
+import { probeMount, requireKernel, requireLinux } from '../../support/requirements.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { WatchedCluster } from '../live/runs.ts';
 import { writeFiles } from '../student-files.ts';
@@ -18,6 +19,7 @@ import { ADAPTED_LANGUAGES, writeNode } from './nodes.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const WAIT = { timeout: 200_000, interval: 100 };
+const START = { kind: 'start', peers: [3], savedState: undefined } as const;
 
 function createFolder(parent: string, name: string): string {
   const folder = join(parent, name);
@@ -33,6 +35,12 @@ function stubEnv(name: string, value: string): void {
 function listProcesses(text: string): readonly string[] {
   const lines = execFileSync('ps', ['-eww', '-o', 'pid,args'], { encoding: 'utf8' }).split('\n');
   return lines.filter((line) => line.includes(text));
+}
+
+async function startProgram(path: string): Promise<ChildProgram> {
+  const compilation = await compile(path, createFolder(dirname(path), 'build'));
+  const build = 'build' in compilation ? compilation.build : expect.unreachable(compilation.error.message);
+  return new ChildProgram(build, { onSpawn: (pid) => onTestFinished(() => void process.kill(pid)) });
 }
 
 /** Starts the command, whose temporary files go into a folder of their own. */
@@ -55,6 +63,9 @@ describe('a node behind an adapter', { ...requireLinux('python3', 'go', 'gofmt',
     ['from parts import util', 'util.count += 1; count = util.count'],
     ['', 'import util; util.count += 1; count = util.count'],
     ['def add():\n    add.count += 1\nadd.count = 0', 'add(); count = add.count'],
+    ['import itertools\nIDS = itertools.count(1)', 'count = next(IDS)'],
+    ['next_id = iter(range(1, 9)).__next__', 'count = next_id()'],
+    ['data = bytearray()', 'data.append(0); count = len(data)'],
   ])('shares no variables in Python, and loses them in a crash: %j', async ([declaration, statement]) => {
     const source = `${declaration}
 class Raft:
@@ -63,14 +74,44 @@ class Raft:
         ${statement}
         self.current_term, self.log = count, []`;
     const path = writeFiles({ 'raft.py': source, 'util.py': 'count = 0', 'parts/util.py': 'count = 0' });
-    const compilation = await compile(path, createFolder(dirname(path), 'build'));
-    const build = 'build' in compilation ? compilation.build : expect.unreachable(compilation.error.message);
-    const program = new ChildProgram(build, { onSpawn: (pid) => onTestFinished(() => void process.kill(pid)) });
-
+    const program = await startProgram(path);
     for (const node of [1, 2, 1]) {
-      const result = program.handle(node, { kind: 'start', peers: [3], savedState: undefined }, 0);
-      expect(result).toMatchObject({ state: { currentTerm: 1 } });
+      expect(program.handle(node, START, 0)).toMatchObject({ state: { currentTerm: 1 } });
     }
+  });
+
+  test('does not load a module in Python again whose variables are unchanged, although one is a stream', async () => {
+    const top = 'from sys import stderr\nprint("loads", file=stderr)';
+    const program = await startProgram(writeNode('python', [['import random', `import random\n${top}`]]));
+    const countPrints = (): number => program.handle(1, START, 0).effects.filter(({ kind }) => kind === 'print').length;
+    expect([countPrints(), countPrints()]).toEqual([1, 0]);
+  });
+
+  test('reads the fields in Go behind an embedded pointer, which may be nil and may be replaced', async () => {
+    const body = 'r.leaderState = nil; if name != "resign" { r.leaderState = &leaderState{map[int]int{3: len(name)}} }';
+    const source = readSkeleton('go')
+      .replace('type Raft struct {', 'type leaderState struct{ matchIndex map[int]int }\n$&\n*leaderState')
+      .replaceAll(/^\s*matchIndex\b.*/gm, '')
+      .replace(/func \(r \*Raft\) OnTimer.*/, `$& ${body}`);
+    const program = await startProgram(writeFiles({ 'raft.go': source }));
+    const events = [START, ...['a', 'ab', 'resign'].map((name) => ({ kind: 'timer', name }) as const)];
+    const results = events.map((event) => program.handle(1, event, 0));
+    expect(results.map((result) => (result.kind === 'ok' ? result.state.matchIndex : result.error))).toEqual([
+      undefined,
+      { 3: 1 },
+      { 3: 2 },
+      undefined,
+    ]);
+  });
+
+  test('names TMPDIR if that folder forbids programs', requireKernel(['mount', 'umount'], probeMount), async () => {
+    const path = writeNode('go');
+    const folder = createFolder(dirname(path), 'temporary');
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'noexec', 'tmpfs', folder]);
+    onTestFinished(() => void execFileSync('umount', [folder]));
+    stubEnv('TMPDIR', folder);
+    const error = findCodeError(await runLab(path, { seed: 1 }));
+    expect(error).toMatchObject({ kind: 'lab', remedy: expect.stringContaining('TMPDIR') });
   });
 
   test.for(sampleRows(ADAPTED_LANGUAGES, 2))(

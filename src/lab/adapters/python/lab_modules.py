@@ -4,6 +4,8 @@ import builtins
 import gc
 import importlib.util
 import sys
+from collections.abc import Iterator
+from io import IOBase
 from pathlib import Path
 from types import BuiltinFunctionType, FunctionType, ModuleType
 
@@ -95,6 +97,7 @@ class Variables:
         self.objects = []
         self.find_variables(modules)
         self.first_values = self.list_values()
+        self.has_hidden_state = any(map(hides_state, self.objects))
 
     def find_variables(self, modules):
         """Collects the student's modules and classes, and all objects within them."""
@@ -127,7 +130,16 @@ class Variables:
         return variables, gc.get_referents(*self.objects)
 
     def has_changed(self):
-        return self.list_values() != self.first_values
+        return self.has_hidden_state or self.list_values() != self.first_values
+
+
+def hides_state(value):
+    """Whether an object can change without a trace, as itertools.count() does.
+
+    A stream such as sys.stderr is an iterator too, but it belongs to the process.
+    """
+    kind = type(value)
+    return issubclass(kind, (Iterator, bytearray)) and not issubclass(kind, IOBase)
 
 
 def list_variables(namespace):

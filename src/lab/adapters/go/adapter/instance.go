@@ -17,9 +17,11 @@ type reader interface{ OnRead(id int) }
 type instance struct {
 	node *student.Raft
 	// fields, roleName and log point into the node. A role may be a number with a String method.
-	roleName       fmt.Stringer
-	fields         map[string]any
-	log            *[]student.Entry
+	roleName fmt.Stringer
+	fields   map[string]any
+	log      *[]student.Entry
+	// isIndirect says that a field lies behind an embedded pointer, which any event may replace.
+	isIndirect     bool
 	reportedFields string
 	reportedLog    []student.Entry
 }
@@ -40,6 +42,9 @@ func (in *instance) handle(kind string, number int, text string) {
 		any(in.node).(reader).OnRead(number)
 	}
 
+	if in.isIndirect {
+		in.findFields()
+	}
 	if in.roleName != nil {
 		in.fields["role"] = in.roleName.String()
 	}
@@ -62,16 +67,7 @@ func (in *instance) start(id int, text string) {
 		reject("NewRaft returns nil.", "Return the new node.")
 	}
 
-	in.fields = map[string]any{}
-	for _, name := range fieldNames {
-		if field := in.findField(name); field != nil {
-			in.fields[name] = field
-		}
-	}
-	in.roleName, _ = in.fields["role"].(fmt.Stringer)
-	if in.log, _ = in.findField("log").(*[]student.Entry); in.log == nil {
-		reject("Raft has no field log of type []Entry, which the lab reads after every step.", "Keep that field as the skeleton has it.")
-	}
+	in.findFields()
 
 	stages := []int{}
 	if hasMethod[snapshotter](in.node, "OnSnapshot", "(index int, data string)") {
@@ -92,11 +88,36 @@ func hasMethod[T any](node any, name, parameters string) bool {
 	return ok
 }
 
+func (in *instance) findFields() {
+	in.fields = map[string]any{}
+	for _, name := range fieldNames {
+		if field := in.findField(name); field != nil {
+			in.fields[name] = field
+		}
+	}
+	in.roleName, _ = in.fields["role"].(fmt.Stringer)
+	if in.log, _ = in.findField("log").(*[]student.Entry); in.log == nil {
+		reject("Raft has no field log of type []Entry, which the lab reads after every step.", "Keep that field as the skeleton has it.")
+	}
+}
+
 // findField returns a pointer to a field, or nil. Only its address reaches an unexported field.
+// A field behind an embedded pointer that is nil has its zero value.
 func (in *instance) findField(name string) any {
-	field := reflect.ValueOf(in.node).Elem().FieldByName(name)
-	if !field.IsValid() {
+	field := reflect.ValueOf(in.node).Elem()
+	declaration, exists := field.Type().FieldByName(name)
+	if !exists {
 		return nil
+	}
+	for _, position := range declaration.Index {
+		if field.Kind() == reflect.Pointer {
+			in.isIndirect = true
+			if field.IsNil() {
+				return reflect.New(declaration.Type).Interface()
+			}
+			field = field.Elem()
+		}
+		field = field.Field(position)
 	}
 	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface()
 }
