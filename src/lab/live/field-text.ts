@@ -37,6 +37,11 @@ export function stripKeys(path: string): string {
   return path.replaceAll(/\[[^\]]*\]|\d/g, '');
 }
 
+/** Unlike `stripKeys`, it keeps all that is needed to print the name of the field. */
+export function removeKeys(path: string): string {
+  return path.replaceAll(/(?!^)\[[^\]]*\]/g, '');
+}
+
 /** Spells the name of a field alike in all languages. */
 export function normalizeName(name: string): string {
   return name.replaceAll('_', '').toLowerCase();
@@ -88,7 +93,7 @@ export function formatFieldChanges(changes: readonly FieldChange[]): readonly st
 
 /** Names the fields that have changed, without their keys and values. */
 export function listChangedNames(changes: readonly FieldChange[]): readonly string[] {
-  return [...new Set(changes.map(({ path }) => makePrintable(path.replaceAll(/(?!^)\[[^\]]*\]/g, ''))))];
+  return [...new Set(changes.map(({ path }) => makePrintable(removeKeys(path))))];
 }
 
 /** Lists what differs on the disk, such as `votedFor=2` or `log[3…]=[a²]`. */

@@ -6,7 +6,7 @@
 
 import { at } from '../../lib/assert.ts';
 import type { NodeEvent } from '../protocol.ts';
-import { classifyIndex, listFieldChanges, stripKeys } from './field-text.ts';
+import { classifyIndex, listFieldChanges, removeKeys, stripKeys } from './field-text.ts';
 import { LiveNode } from './live-node.ts';
 import { compareTasks, type Task } from './mailbox.ts';
 import type { StepReport } from './node-runner.ts';
@@ -80,10 +80,10 @@ function listChangedNumbers({ node, event, type }: Task, lastMessages: Map<strin
   return members.flatMap(([member, name = '']) => (oldMembers.has(member) ? [] : name));
 }
 
-/** Whether a path such as `peers[n2].lastSeen` is, or lies within, a field that changes by routine. */
-export function isRoutineField({ fields }: Routine, path: string): boolean {
-  const names = stripKeys(path).split('.');
-  return names.some((_, i) => fields.has(names.slice(0, i + 1).join('.')));
+/** Finds the outermost field that changes by routine, and contains a path such as `inbox[0].term`. */
+export function findRoutineField({ fields }: Routine, path: string): string | undefined {
+  const names = removeKeys(path).split('.');
+  return names.map((_, i) => names.slice(0, i + 1).join('.')).find((name) => fields.has(stripKeys(name)));
 }
 
 /** Whether two messages differ at most in their counters. */

@@ -12,7 +12,7 @@ import { countCommonEntries } from '../search/safety.ts';
 import { type FieldChange, listFieldChanges, listSavedChanges, normalizeName, stripKeys } from './field-text.ts';
 import { getSender, type Step, type Task } from './mailbox.ts';
 import type { Arrow, StepNote } from './protocol.ts';
-import { isRoutineField, type Routine } from './routine.ts';
+import { findRoutineField, type Routine } from './routine.ts';
 
 /** A step names at most this many of its printed lines, of its timers, and of its calls to the state machine. */
 const ITEMS_MAX = 3;
@@ -119,7 +119,10 @@ function listOtherChanges(step: Step, context: StepContext): readonly FieldChang
       .split('.')
       .some((name) => toldNames.has(name));
   return listFieldChanges(memoryBefore.fieldsJson, memoryAfter.fieldsJson, context)
-    .map((change) => ({ ...change, isRoutine: isTold(change.path) || isRoutineField(context.routine, change.path) }))
+    .map((change) => {
+      const field = findRoutineField(context.routine, change.path);
+      return { ...change, path: field ?? change.path, isRoutine: field !== undefined || isTold(change.path) };
+    })
     .toSorted((a, b) => Number(a.isRoutine) - Number(b.isRoutine))
     .slice(0, FIELD_CHANGES_MAX);
 }

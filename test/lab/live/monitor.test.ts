@@ -88,6 +88,13 @@ describe('a step', () => {
     expect(lab.diagram.read().rows.at(-1)).toMatchObject({ text: '→ changes seen.count', isMinor: true });
   });
 
+  test('names a list that changes by routine, and not the members of its items', async () => {
+    const lab = ThreadlessLab.startEdited([], 'game-loop.ts');
+    await lab.timeOut(1);
+    await lab.step(3);
+    expect(lab.text).toContain('\nn1 → changes inbox\n');
+  });
+
   test('names a field whose changes cancel out in a shared row', async () => {
     const lab = ThreadlessLab.startEdited([
       ['votes = new Set<number>();', 'votes = new Set<number>(); isOdd = false;'],
