@@ -6,6 +6,8 @@ import type { LiveView } from './protocol.ts';
 
 /** A node may take this long to get an entry of its leader. Only for a committed entry does a pause end that time. */
 export const CATCH_UP_MS_MAX = 2000;
+/** A leader that has committed within this time is at work, however slowly. */
+const COMMIT_GAP_MS_MAX = 250;
 /** The first election after a start or a repair is needed, and a vote may split once or twice. */
 const ELECTIONS_MAX = 3;
 /** Elections that are further apart do not follow each other. */
@@ -47,6 +49,17 @@ export class HealthWatch {
     if (hasFaultyLinks || this.#nodes.some(({ status }) => status !== 'running')) return this.forgetElections();
     const series = atMs - (this.#elections?.lastMs ?? 0) <= ELECTION_GAP_MS_MAX ? this.#elections : undefined;
     this.#elections = { count: (series?.count ?? 0) + 1, firstMs: series?.firstMs ?? atMs, lastMs: atMs };
+  }
+
+  /**
+   * Whether a leader commits steadily, but more slowly than it gets commands. A correct node may send only one entry
+   * with each heartbeat, and the load must not push its followers ever further behind.
+   */
+  isOverloaded(leader: number, nowMs: number): boolean {
+    const commit = this.#commits.at(-1);
+    if (commit === undefined || nowMs - commit.atMs > COMMIT_GAP_MS_MAX) return false;
+    const oldEnd = this.#logEnds.get(leader)?.findLast(({ atMs }) => atMs <= nowMs - CATCH_UP_MS_MAX / 2);
+    return (oldEnd?.index ?? 0) > commit.index;
   }
 
   read(nowMs: number, isPaused: boolean): Pick<LiveView, 'behindIds' | 'unreplicatedIds' | 'needlessElectionCount'> {

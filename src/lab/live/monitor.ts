@@ -137,7 +137,7 @@ export class Monitor {
         return;
       case 'load':
       case 'command':
-        if (input.kind === 'load' && this.#scheduler.isPaused) return;
+        if (input.kind === 'load' && !this.#takesLoad(node)) return;
         if (input.kind === 'command') this.#breakpoints.addWrite(input.command);
         this.#countEntry();
         return this.#submit(node, { kind: 'command', command: input.command });
@@ -148,6 +148,10 @@ export class Monitor {
       default:
         return unreachable(input);
     }
+  }
+
+  #takesLoad({ id }: LiveNode): boolean {
+    return !this.#scheduler.isPaused && !this.#healthWatch.isOverloaded(id, this.#scheduler.nowMs);
   }
 
   #releaseHeldSteps(): void {
