@@ -268,6 +268,7 @@ describe('a flood', () => {
     await lab.waitFor('the cluster pauses', ({ isPaused }) => isPaused);
     expect(await lab.draw(SMALL_TERMINAL, '')).toMatch(REFUSALS);
     expect(lab.source.read().summary).toMatchObject({
+      health: 'DEGRADED',
       verdict: { tone: 'bad' },
       alert: expect.stringMatching(/^Look/),
     });
