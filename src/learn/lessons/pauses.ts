@@ -60,6 +60,8 @@ export const RETRY_HINT = 'Go back, or make another move.';
 /** This sentence ends a text that would not say what to do next otherwise. */
 const CONTINUE_HINT = 'Keep running, or make a move.';
 
+const REST_OPENING = 'Time rests until your next move.';
+
 /** This sentence is appended to the reason for a pause if the level's solution would execute its next command now. */
 export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
@@ -171,11 +173,10 @@ export function formatPauseReason(reason: PauseReason): string {
       return 'A second has passed without an event.';
     case 'longRun':
       return LONG_RUN_REASON;
-    case 'deadEnd': {
-      if (reason.candidates.length === 0) return DEAD_END_REASON;
-      const names = new Intl.ListFormat('en-GB').format(reason.candidates.map((id) => `n${id}`));
-      return `${names} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
-    }
+    case 'deadEnd':
+      return reason.candidates.length === 0
+        ? DEAD_END_REASON
+        : `${formatFailingElections(reason.candidates)} ${DEAD_END_REASON}`;
     default:
       return unreachable(reason);
   }
@@ -187,6 +188,22 @@ export function formatReplayPause(reason: PauseReason): string {
   if (reason.kind === 'deadEnd') return `Nothing more happens by itself. ${advice}`;
   if (reason.kind === 'longRun') return `The rule is still on. Keep running, or go back. ${advice}`;
   return formatPauseReason(reason);
+}
+
+/** Says why free play rests. `candidates` are the servers whose elections keep failing. */
+export function formatRest(candidates: readonly number[]): string {
+  if (candidates.length === 0) return `${REST_OPENING} Nothing more happens by itself.`;
+  return `${REST_OPENING} ${formatFailingElections(candidates)} These elections go on under Run (▶︎).`;
+}
+
+/** Whether a notice is that of {@link formatRest}. */
+export function isRestNotice(notice: string): boolean {
+  return notice.startsWith(REST_OPENING);
+}
+
+function formatFailingElections(candidates: readonly number[]): string {
+  const names = new Intl.ListFormat('en-GB').format(candidates.map((id) => `n${id}`));
+  return `${names} cannot get votes from a majority, so every election fails.`;
 }
 
 function formatElection({ leader, term }: Election): string {
