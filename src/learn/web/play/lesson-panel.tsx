@@ -20,8 +20,9 @@ import { Toolbox } from './toolbox.tsx';
  * but neither its goal nor the feedback.
  */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
-  const { view, scene, diagram, solvedLessons } = props;
-  const { isSolved, notice, lastOutcome, hintCount } = view;
+  const { player, view, scene, diagram, solvedLessons } = props;
+  const { isSolved, isReplaying, lastOutcome, hintCount } = view;
+  const notice = isReplaying ? 'Replaying the run. It is long, so this takes a while.' : view.notice;
   const forwardingNote = findForwardingNote(view.trace, props.frame);
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
   const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
@@ -72,6 +73,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
           <Paragraphs
             texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, forwardingNote])]}
           />
+          {isReplaying && <button onClick={() => player.giveUpReplay()}>Give up</button>}
         </div>
         {isDiagramShown && <DiagramSteps content={diagram} />}
       </div>
