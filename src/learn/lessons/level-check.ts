@@ -9,7 +9,7 @@ import { OxideError } from '../../lib/errors.ts';
 import { matchesCommand } from '../../script/commands.ts';
 import type { Executor } from '../../script/executor.ts';
 import { parseAction, parseGoals } from './lesson.ts';
-import { type PlayResult, explainMismatch, playLevel, playPrelude } from './level-play.ts';
+import { type PlayResult, describeEarlyWin, explainMismatch, playLevel, playPrelude } from './level-play.ts';
 import { type Level, actsOnCluster } from './level.ts';
 
 /** The result of one check, in a sentence. */
@@ -59,12 +59,12 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 }
 
 /**
- * Plays only the set-up, and describes its first line that fails. A request that is still pending has not failed,
- * because it may wait for the student's moves.
+ * Plays only the set-up, and describes its first line that fails, or that it leaves nothing to solve. A request that is
+ * still pending has not failed, because it may wait for the student's moves.
  */
 export async function findSetupFailure(level: Level, executor: Executor): Promise<string | undefined> {
   const outcomes = await playPrelude(level, level.solution, executor);
-  return describeFailures(outcomes, level.prelude, level.lineNumbers.prelude)[0];
+  return describeFailures(outcomes, level.prelude, level.lineNumbers.prelude)[0] ?? describeEarlyWin(level, executor);
 }
 
 /** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */

@@ -39,14 +39,10 @@ interface Outcome {
  */
 export async function playLevel(level: Level, lines: readonly string[], executor: Executor): Promise<PlayResult> {
   const outcomes = await playPrelude(level, lines, executor);
-  const goals = parseGoals(level);
-  if (executor.findEvidence(goals) !== undefined) {
-    throw new OxideError(
-      'bad_request',
-      `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`,
-    );
-  }
+  const earlyWin = describeEarlyWin(level, executor);
+  if (earlyWin !== undefined) throw new OxideError('bad_request', earlyWin);
 
+  const goals = parseGoals(level);
   const startMs = executor.clock.nowMs();
   for (const [i, line] of [...lines, `run ${FINAL_RUN_MS}ms`].entries()) {
     const isLast = !lines.slice(i).some(actsOnCluster);
@@ -67,6 +63,12 @@ export async function playPrelude(level: Level, lines: readonly string[], execut
     outcomes.push(await playLine(line, executor, perform, expectsRejection(level, lines)));
   }
   return outcomes;
+}
+
+/** Call this at the end of the prelude. It says so if the goals hold already. */
+export function describeEarlyWin(level: Level, executor: Executor): string | undefined {
+  if (executor.findEvidence(parseGoals(level)) === undefined) return undefined;
+  return `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`;
 }
 
 /** A rejected request is not a failure if the script waits for a rejection, or if a rejection is a goal of the level. */

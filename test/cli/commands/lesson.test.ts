@@ -52,10 +52,16 @@ test.each([
   expect(result).toMatchObject({ code: 1, out: '', err: expect.stringContaining(message) });
 });
 
+test.each(['link', '--port=0'])('lesson %s prints no link if the goals hold before any move', async (word) => {
+  const stdin = LEVEL.replace('goal: leader n2', 'goal: leader n1');
+  const result = await runInProcess(['lesson', word, '-'], { stdin });
+  expect(result).toMatchObject({ code: 1, out: '', err: expect.stringContaining('the goals (line 5) are met before') });
+});
+
 test.each([
   ['a wrong solution', LEVEL.replace('crash n1', 'crash n7')],
   ['no solution', LEVEL.replace(/(?<=# solution\n).*/s, '')],
-  ['a goal that is met at once', LEVEL.replace('goal: leader n2', 'goal: leader n1')],
+  ['a goal that is met only after time has run', LEVEL.replace('# solution\ncrash n1', 'crash n1\n# solution')],
   [
     'a request in its set-up that waits for a move which the solution lacks',
     LEVEL.replace('# solution', 'crash n1\ncrash n2\nremove n3\n# solution'),
@@ -72,6 +78,19 @@ test.each([
   const { code, err } = await runInProcess(['lesson', 'link', '-'], { stdin });
   expect(err).toContain('it is UTF-16; save it as UTF-8');
   expect(code).toBe(64);
+});
+
+test.each(['link', 'check', '--port=0'])('lesson %s refuses a level in Latin-1, and names the line', async (word) => {
+  const stdin = Buffer.from(LEVEL.replace('Make n2', 'Wähle n2'), 'latin1');
+  const result = await runInProcess(['lesson', word, '-'], { stdin });
+  expect(result).toMatchObject({ code: 64, out: '', err: expect.stringContaining('line 4: This line is not UTF-8') });
+});
+
+test.each(['', '\ufeff'])('a level in UTF-8 that begins with %j keeps its letters', async (mark) => {
+  const title = 'Wähle 日本 \ufffd';
+  const { out } = await runInProcess(['lesson', 'link', '-'], { stdin: mark + LEVEL.replace('Away with n1', title) });
+  const [, fragment = ''] = out.trimEnd().split('#');
+  expect((await parseLevelFragment(fragment)).title).toBe(title);
 });
 
 test('a mistyped subcommand is reported as unknown, and is not treated as a file name', async () => {
