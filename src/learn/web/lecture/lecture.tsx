@@ -37,6 +37,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
 
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
+  if (lectureClass.isAheadOfVote) setPlace({ fragment: formatQuestionFragment(slide), isReachedForwards: false });
   const figure = useSlideFigure(slide, place.isReachedForwards);
   useSlideAddress(place.fragment);
 
@@ -128,6 +129,11 @@ function findPreviousIndex(slides: readonly Slide[], index: number, { isWithheld
   const name = slides[index - 1]?.chapter.name;
   if (name === undefined || name === at(slides, index).chapter.name || !isWithheld(name)) return index - 1;
   return slides.findIndex(({ chapter, kind }) => chapter.name === name && kind === 'question');
+}
+
+/** Returns the URL fragment of the question in the section of a slide. */
+function formatQuestionFragment(slide: Slide): string {
+  return formatSlideFragment({ ...slide, kind: 'question', index: 0 });
 }
 
 /** Returns the URL fragment of the first slide of a chapter, in either part. */
