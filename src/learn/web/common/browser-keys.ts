@@ -1,4 +1,7 @@
-/** Leaves every key that comes with Alt, Ctrl or Cmd to the browser, which uses them to go back or to switch tabs. */
+/**
+ * Leaves every key that comes with Alt, Ctrl or Cmd to the browser, which uses them to go back or to switch tabs, and
+ * all keys to a dialog that is open.
+ */
 
 const SLIDER_KEY_PATTERN = /^(?:Arrow|Page|Home|End)/;
 
@@ -25,6 +28,11 @@ function keepFromViews(event: KeyboardEvent): void {
   const { target, key } = event;
   const isOnSlider = target instanceof HTMLInputElement && target.type === 'range' && !target.disabled;
   if (isOnSlider && SLIDER_KEY_PATTERN.test(key)) disableDuringEvent(target);
+}
+
+/** A handler of global keys must ask this. The target of a key does not tell, because a dialog may lose the focus. */
+export function isDialogOpen(): boolean {
+  return document.querySelector('dialog[open]') !== null;
 }
 
 /** Call this once. No handler of a view then sees these keys. */

@@ -12,6 +12,7 @@ import {
   listSlides,
   type Slide,
 } from '../../lessons/slides.ts';
+import { isDialogOpen } from '../common/browser-keys.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { rememberLecturePlace } from '../common/lecture-address.ts';
 import { wrapText } from '../common/prose.tsx';
@@ -169,7 +170,7 @@ function PageButtons(props: { index: number; count: number; onTurn: (direction: 
 
 /**
  * Listens for the keys that turn the slides, and for `otherKeys`. A presenter's remote must work wherever the last
- * click has left the focus, so these keys never reach a control. Enter presses a button, or opens the list.
+ * click has left the focus, so these keys reach no control outside a dialog. Enter presses a button, or opens the list.
  */
 function useLectureKeys(
   isActive: boolean,
@@ -183,9 +184,7 @@ function useLectureKeys(
   ]);
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const handler = handlers.get(event.key.length === 1 ? event.key.toLowerCase() : event.key);
-    if (!isActive || handler === undefined || event.ctrlKey || event.altKey || event.metaKey) return;
-    // The browser closes a dialog at Escape, unless the key has been taken.
-    if (event.key === 'Escape' && document.querySelector('dialog') !== null) return;
+    if (!isActive || handler === undefined || event.ctrlKey || event.altKey || event.metaKey || isDialogOpen()) return;
     event.preventDefault();
     // A key that is held a little too long must not run on to the answer.
     if (!event.repeat) handler();
