@@ -29,6 +29,8 @@ export interface QuestionState {
   readonly pendingChoice: string | undefined;
   /** Whether the student's latest vote came too late to count. */
   readonly isLate: boolean;
+  /** Whether this browser is the teacher's, whose choices are no votes. */
+  readonly isTeacher: boolean;
 }
 
 export interface ClassroomView {
@@ -152,6 +154,7 @@ function readQuestionStates(): (name: string) => QuestionState {
       choice: isWithheld ? countedChoice : (countedChoice ?? prediction),
       pendingChoice: isWithheld ? pendingChoice : undefined,
       isLate: isUncounted && pendingChoice === undefined,
+      isTeacher: classState?.isTeacher === true,
     };
   };
 }

@@ -148,6 +148,11 @@ function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps
   );
 }
 
+/** A bare number would seem to belong to a choice that ends with one. */
+function formatVoteCount(count: number): string {
+  return `${count} ${count === 1 ? 'vote' : 'votes'}`;
+}
+
 /** Shows the choices of a question. The votes appear with the tally, so that the projector sways nobody before it. */
 function Poll(props: { slide: Slide; question: Question; summary: ClassSummary | undefined }): ReactNode {
   const { slide, question, summary } = props;
@@ -165,7 +170,7 @@ function Poll(props: { slide: Slide; question: Question; summary: ClassSummary |
           <li key={key}>
             <span className="grow">{formatText(choice)}</span>
             {isAnswered && key === question.correctKey && <strong>✓ Correct</strong>}
-            {votes !== undefined && <b translate="no">{votes[key] ?? 0}</b>}
+            {votes !== undefined && <b>{wrapText(formatVoteCount(votes[key] ?? 0))}</b>}
             {votes !== undefined && <progress aria-hidden="true" value={votes[key] ?? 0} max={voteCount} />}
           </li>
         ))}
