@@ -26,8 +26,8 @@ export function moveTabStart(element: Element): void {
   // A disabled or hidden element takes no focus, so Tab goes on from what comes before it.
   const previous = element.previousElementSibling ?? element.parentElement;
   if (!hasFocus && previous !== null) return moveTabStart(previous);
-  // Only a link keeps the focus, because a button would take the next Space. The browser still remembers the point.
-  if (!element.matches('a')) element.blur();
+  // Only a link or a figure keeps the focus, because a button would take the next Space. The browser still remembers the point.
+  if (!element.matches('a, figure')) element.blur();
 }
 
 /** Scrolls as little as is needed to show an element. Its parent scrolls, or else the window, as on a phone. */

@@ -124,7 +124,10 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
   const { answer, isSolved } = view;
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
-  const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
+  const verdict =
+    answer === correctKey
+      ? 'Your prediction was right.'
+      : `Your prediction was wrong. The answer is: ${choices.get(correctKey)}`;
 
   return (
     <div className="prediction" role="group" aria-label="Prediction">
