@@ -5,10 +5,12 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { listSlideFaults } from './lecture-faults.ts';
+import { waitForPoll } from './polls.ts';
 import { announce } from './teacher.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const SECTION = 'election-timeout';
+const REHEARSED_SECTION = 'no-op';
 
 let browser: Browser;
 let server: PageServer;
@@ -42,6 +44,26 @@ async function readSummary(): Promise<unknown> {
 
 function findRejectionBanner(tab: Page): Locator {
   return tab.getByRole('alert').filter({ hasText: /do not follow.*latest link/ });
+}
+
+/** Expects that all of the first part is withheld, and that the class can vote in a section. */
+async function expectVoting(name: string): Promise<void> {
+  const response = await fetch(`${server.urls[0]}report?student=${'a'.repeat(32)}`, { method: 'PUT' });
+  expect(await response.json()).toMatchObject({
+    withheldLessons: expect.arrayContaining([SECTION, name]),
+    ballots: { [name]: { isOpen: true, round: 0 } },
+  });
+}
+
+/** Shows the answer of a section of the second part, and restarts the server. */
+async function rehearse(tab: Page): Promise<void> {
+  await tab.goto(formatTeacherLink());
+  await tab.getByText('0 joined').waitFor();
+  await tab.getByRole('combobox').selectOption('part-2');
+  await tab.getByRole('combobox').selectOption(REHEARSED_SECTION);
+  while (!tab.url().endsWith('answer-1')) await tab.keyboard.press('PageDown');
+  await tab.getByText('✓ Correct').waitFor();
+  await restartServer();
 }
 
 function expectOnlyPlace(place: string): Promise<void> {
@@ -97,6 +119,62 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     expect(await tab.getByText('have answered').count()).toBe(0);
   });
 
+  test.each<[string, (tab: Page) => Promise<unknown>]>([
+    ['Back', (tab) => tab.goBack()],
+    ['Back and a reload', (tab) => tab.goBack().then(() => tab.reload())],
+    ['an old address', (tab) => tab.goto(`${server.urls[0]}#lecture/${REHEARSED_SECTION}/answer-1`)],
+  ])('after a rehearsal, %s shows and ends nothing, until the teacher turns to the answer', async (_, act) => {
+    const tab = await openPage('about:blank');
+    await rehearse(tab);
+    await tab.goto(formatTeacherLink());
+    await tab.getByText('0 joined').waitFor();
+    await act(tab);
+    await tab.getByText('have answered').waitFor();
+    await waitForPoll(tab);
+    await expectVoting(REHEARSED_SECTION);
+    expect(await tab.getByRole('figure').getAttribute('data-kind')).toBe('question');
+
+    while (!tab.url().endsWith('answer-1')) await tab.keyboard.press('PageDown');
+    await expect.poll(readSummary).toHaveProperty('withheldLessons', expect.not.arrayContaining([REHEARSED_SECTION]));
+  });
+
+  test('"Lead the class" in a tab of the rehearsal ends no vote', async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const [oldTab, newTab] = [await context.newPage(), await context.newPage()];
+    await rehearse(oldTab);
+    await showSlide(newTab, 'question-1');
+    await oldTab.reload();
+    await oldTab.getByRole('button', { name: 'Lead the class' }).click();
+    await newTab.getByRole('button', { name: 'Lead the class' }).waitFor();
+    await expectVoting(REHEARSED_SECTION);
+    await oldTab.waitForURL(/question-1$/);
+  });
+
+  test('a reload in the running class keeps the slide, before the run and during it', async () => {
+    const tab = await openPage('about:blank');
+    await showSlide(tab, 'tally-1');
+    await tab.reload();
+    await tab.getByText('0 votes').first().waitFor();
+    await Promise.all([tab.waitForResponse(/&close=/), tab.keyboard.press('PageDown')]);
+    await tab.reload();
+    await tab.locator('figure[data-kind=step]').waitFor();
+    expect(tab.url()).toMatch(/step-1$/);
+  });
+
+  test('a tab in the teacher’s browser says that its choices are no votes, and a student’s does not', async () => {
+    const context = await browser.newContext({ reducedMotion: 'reduce' });
+    const [projector, tab] = [await context.newPage(), await context.newPage()];
+    await showSlide(projector, 'question-1');
+    await tab.goto(server.urls[0]);
+    await tab
+      .locator(`#${SECTION}`)
+      .getByText(/no votes.*private window/)
+      .waitFor();
+    const student = await openPage(server.urls[0]);
+    await student.locator(`#${SECTION}`).getByText('your vote for the class').waitFor();
+    expect(await student.getByText('no votes').count()).toBe(0);
+  });
+
   test('the teacher’s link outlasts a reload that comes before the server’s response', async () => {
     const teacher = await openPage(server.urls[0]);
     await teacher.route(/class\?/, (route) => route.abort());
@@ -122,7 +200,7 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     expect((await teacher.waitForRequest(/class\?/)).url()).not.toContain('&stop');
 
     await button.click();
-    await dialog.getByRole('button', { name: 'Reveal all answers' }).click();
+    for (const key of ['PageUp', 'b', 'Home', 'Tab', 'Space']) await teacher.keyboard.press(key);
     await teacher.getByText('All answers are out').waitFor();
     expect(await readSummary()).toHaveProperty('withheldLessons', []);
     await teacher.setViewportSize({ width: 1024, height: 768 });

@@ -130,8 +130,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.getByRole('combobox').selectOption(SECTION.name);
     await turnTo(teacher, 'question');
     const votesRegion = teacher.getByRole('region', { name: 'Votes' });
-    const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
-    const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
+    const readVotes = (): Promise<string[]> => votesRegion.locator('li > b').allInnerTexts();
+    const expectedVotes = CHOICES.map((_, i) => (i < 2 ? '1 vote' : '0 votes'));
 
     const [ann, ben] = [await openPage(SECTION.name), await openPage(SECTION.name)];
     await clickChoice(ann, 0);
@@ -195,7 +195,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await turnTo(teacher, 'question', 'PageUp');
     await clickChoice(student, 0);
     await turnTo(teacher, 'tally');
-    await expect.poll(() => teacher.locator('.lecture-poll li > b').allInnerTexts()).toEqual(['1', '0', '0']);
+    const counts = teacher.locator('.lecture-poll li > b');
+    await expect.poll(() => counts.allInnerTexts()).toEqual(['1 vote', '0 votes', '0 votes']);
     expect(await teacher.getByText('Voting has ended').count()).toBe(0);
 
     await turnTo(teacher, 'answer');

@@ -7,7 +7,7 @@ import { openFirefox } from '../../support/firefox.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 /** WebDriver names the keys by private characters. */
-const WEBDRIVER_KEYS = { Tab: '\uE004', Enter: '\uE007' };
+const WEBDRIVER_KEYS = { Tab: '\uE004', Enter: '\uE007', ArrowLeft: '\uE012' };
 
 type Script = (text: string) => unknown;
 

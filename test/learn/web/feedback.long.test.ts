@@ -144,6 +144,16 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.locator('dialog[open] code').allInnerTexts()).toEqual(expect.arrayContaining(commands));
   });
 
+  test('takes no shortcut while a dialog is open, even if that has lost the focus', async () => {
+    const page = await openPage('free');
+    await type(page, 'crash n2');
+    await click(page, 'Glossary and keys');
+    await page.getByRole('button', { name: 'Close' }).blur();
+    await page.keyboard.press('u');
+    await settle(page);
+    expect(await page.locator('.server.is-crashed').count()).toBe(1);
+  });
+
   test('shows the cluster, and not the diagram of a later violation, in a link from a rewound run', async () => {
     const page = await openPage('a-wiped-disk');
     await makeMoves(page, 'Wipe n2, Crash n1, Restart n2, Restart n3');

@@ -88,6 +88,18 @@ describe('a figure', NEEDS_CHROMIUM, () => {
     await section.getByRole('button', { name: 'Pause' }).waitFor();
   });
 
+  test.each([
+    ['1', 'right'],
+    ['2', 'wrong'],
+  ])('keeps the verdict on the prediction %s when it goes on', async (name, verdict) => {
+    const page = await openPage('no-op');
+    const section = page.locator('#no-op');
+    await section.getByRole('button', { name, exact: true }).click();
+    await section.getByRole('button', { name: 'Turn rule on' }).click();
+    await section.getByText('With the rule off: 1.').waitFor();
+    expect(await section.locator('.outcome').innerText()).toContain(`Your prediction was ${verdict}.`);
+  });
+
   test('takes ← and → wherever the focus is in it, and leaves the other keys alone', async () => {
     const page = await openPage('figure-7');
     const figure = page.locator('#figure-7 figure');

@@ -124,6 +124,18 @@ describe('a saved run', () => {
 });
 
 describe('a shared link', () => {
+  test('lets the student win by a move, but not by one after the win', async () => {
+    const sender = await openPlayer(FIRST_LEVEL.name);
+    const player = await openPlayer(defined(await sender.share(), 'link'));
+    await player.runCommand('crash n1');
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true });
+
+    const spectator = await openPlayer(defined(await player.share(), 'link'));
+    await spectator.runCommand('crash n3');
+    expect(spectator.view).toMatchObject({ isSolved: true, isOwnRun: false, moveCount: 2 });
+  });
+
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
     const run = await decodeRun(defined(await player.share(), 'link'));

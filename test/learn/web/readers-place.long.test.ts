@@ -162,6 +162,30 @@ for (const [browserName, options, drive] of BROWSERS) {
       await expect.poll(() => driver.run(findCenteredSection)).toBe('figure-7');
     });
 
+    test('the arrow keys move a figure again after Back from "Take over"', async () => {
+      const driver = await drive();
+      const { click, expectText } = createClicker(driver);
+      const readStep = (): Promise<unknown> =>
+        driver.run(() => document.querySelector<HTMLInputElement>('#no-op input:enabled')?.valueAsNumber ?? -1);
+      await driver.open(`http://127.0.0.1:${port}/raft.html#no-op`);
+      await click('#no-op .prediction button');
+      await expectText('#no-op .transport:has(input:enabled):has(a[href])', 'Take over');
+
+      // Safari gives the focus to the figure around a link that is clicked.
+      for (const focused of ['#no-op .transport a', '#no-op figure']) {
+        await driver.run(() => document.querySelector<HTMLElement>('#no-op [aria-label="Next caption"]')?.click());
+        await expect.poll(readStep).toBeGreaterThan(0);
+        await driver.run((query) => document.querySelector<HTMLElement>(query)?.focus(), focused);
+        await click('#no-op .transport a[href]');
+        await expectText('.lesson h1', 'Free play');
+        await driver.go('Back');
+        await expect.poll(readStep).toBeGreaterThan(0);
+        const step = Number(await readStep());
+        await driver.press('ArrowLeft');
+        await expect.poll(readStep, { message: focused }).toBeLessThan(step);
+      }
+    });
+
     test('"Essay" returns to the step of a figure, and "Lecture" to the slide, also after a reload', async () => {
       const driver = await drive();
       const { click, expectText } = createClicker(driver);

@@ -1,0 +1,99 @@
+/** Free play rests when nothing more happens by itself, and goes on at the next move. */
+
+import { afterEach, expect, test } from 'vitest';
+import { summarizeProgress } from '../../../src/learn/lessons/dead-end.ts';
+import type { Player } from '../../../src/learn/web/play/player.ts';
+import { closePlayers, openPlayer } from './players.ts';
+
+const REST = /^Time rests until your next move/;
+
+afterEach(closePlayers);
+
+/** Watches until the player pauses, or for this much virtual time. */
+async function watch(player: Player, ms = 40_000): Promise<void> {
+  const endMs = player.view.nowMs + ms;
+  while (player.view.isPlaying && player.view.nowMs < endMs) await player.tick(1, Infinity);
+}
+
+/** Opens a scene, makes some moves at its first rest, and watches their effects. */
+async function play(moves: readonly string[], fragment = 'free', ms?: number): Promise<Player> {
+  const player = await openPlayer(fragment);
+  player.setSpeed(0.5);
+  await watch(player, 3000);
+  expect(player.view.notice).toMatch(REST);
+  for (const move of moves) await player.runCommand(move);
+  await watch(player, ms);
+  return player;
+}
+
+test.each([
+  ['crash leader', ''],
+  ['isolate n4; set x 1 via n4', 'no response, so'],
+  ['crash n1; crash n2; crash n3; add', 'no response, so'],
+  ['crash n1; crash n2; wipe n3; restart n3', ''],
+  ['disk leader slow; disk n1 slow; disk n2 slow; disk n3 slow; replace n2', 'n6 replaces n2'],
+  ['clock n4 slow; disk n4 failing; isolate n4', ''],
+  ['clock n1 slow; clock n2 slow; clock n3 slow; clock n4 slow; clock n5 slow; crash leader', ''],
+])('every effect of "%s" plays before the rest', async (moves, outcome) => {
+  const player = await play(moves.split('; '));
+  expect(player.view).toMatchObject({ isPlaying: false, notice: expect.stringMatching(REST) });
+  expect(player.view.lastOutcome).toContain(outcome);
+
+  const { time } = player.executor;
+  const read = (): unknown => [summarizeProgress(time.trace().at(-1)?.servers ?? []), player.view.lastOutcome];
+  const stateAtRest = read();
+  await time.runFor(5000, () => false);
+  expect(read()).toEqual(stateAtRest);
+});
+
+test.each(['load 1', 'lossy n1>n2 10%'])('there is no rest after "%s"', async (move) => {
+  const player = await play([move], 'free', 2500);
+  expect(player.view.isPlaying).toBe(true);
+});
+
+test('the rest names the servers that keep starting elections, and comes within a second', async () => {
+  const player = await play([]);
+  const { endMs, notice } = player.view;
+  expect(notice).toContain('Nothing more happens');
+  await player.runCommand('isolate n4');
+  await watch(player);
+  expect(player.view.notice).toMatch(/n4 cannot get votes.*go on under Run/);
+  expect(player.view.notice).not.toContain('Nothing more happens');
+  expect(player.view.endMs - endMs).toBeLessThan(1000);
+});
+
+test('a scene of the essay rests too', async () => {
+  const player = await play(['crash n1'], 'request-vote');
+  expect(player.view.notice).toMatch(REST);
+});
+
+test('Run at a rest plays on until the next move, but Run from the past ends at the rest again', async () => {
+  const player = await play([]);
+  const { endMs } = player.view;
+  player.seek(endMs - 100);
+  player.setPlaying(true);
+  await watch(player, 2000);
+  expect(player.view.endMs).toBeLessThan(endMs + 100);
+
+  player.setPlaying(true);
+  await watch(player, 2000);
+  expect(player.view).toMatchObject({ isPlaying: true, notice: '' });
+  await player.runCommand('set x 1');
+  await watch(player, 2000);
+  expect(player.view.notice).toMatch(REST);
+});
+
+test.each<[string, (player: Player) => unknown]>([
+  ['a pause', (player) => player.setPlaying(false)],
+  ['a rewind', (player) => player.seek(player.view.nowMs - 100)],
+  ['a click at the end of the timeline', (player) => player.seek(Infinity)],
+  ['a step', (player) => player.step(1)],
+  ['Undo', (player) => player.undo()],
+  ['a reload', (player) => player.open('free', true, player.saveRun())],
+])('%s ends the rest, so the next move does not play', async (_, act) => {
+  const player = await play(['set x 1']);
+  await act(player);
+  expect(player.view.notice).not.toMatch(REST);
+  await player.runCommand('crash n1');
+  expect(player.view.isPlaying).toBe(false);
+});
