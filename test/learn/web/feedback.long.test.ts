@@ -154,6 +154,23 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.locator('.server.is-crashed').count()).toBe(1);
   });
 
+  test('shows on a phone why free play rests, but does not pull the student back from further down', async () => {
+    const page = await openPage('free', 390);
+    await page.getByLabel('Speed').selectOption('1');
+    await click(page, 'Play');
+    await page.getByText('Nothing more happens').waitFor();
+    await page.evaluate(() => scrollTo(0, 0));
+    await makeMoves(page, 'Isolate n4');
+    await page.getByText('n4 cannot get votes').waitFor();
+    await expect.poll(() => page.evaluate(isPartInView, '.feedback')).toBe(true);
+
+    await page.getByLabel('Command').evaluate((input) => input.scrollIntoView());
+    await type(page, 'crash n4');
+    await page.getByText('Nothing more happens').waitFor();
+    await settle(page);
+    expect(await page.evaluate(isPartInView, '.toolbox input')).toBe(true);
+  });
+
   test('shows the cluster, and not the diagram of a later violation, in a link from a rewound run', async () => {
     const page = await openPage('a-wiped-disk');
     await makeMoves(page, 'Wipe n2, Crash n1, Restart n2, Restart n3');

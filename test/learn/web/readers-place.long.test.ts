@@ -177,7 +177,7 @@ for (const [browserName, options, drive] of BROWSERS) {
         await expect.poll(readStep).toBeGreaterThan(0);
         await driver.run((query) => document.querySelector<HTMLElement>(query)?.focus(), focused);
         await click('#no-op .transport a[href]');
-        await expectText('.lesson h1', 'Free play');
+        await expectText('.app nav', 'Free play');
         await driver.go('Back');
         await expect.poll(readStep).toBeGreaterThan(0);
         const step = Number(await readStep());

@@ -30,8 +30,13 @@ export function moveTabStart(element: Element): void {
   if (!element.matches('a, figure')) element.blur();
 }
 
-/** Scrolls as little as is needed to show an element. Its parent scrolls, or else the window, as on a phone. */
-export function scrollToShow(element: Element): void {
+/**
+ * Scrolls as little as is needed to show an element, or its beginning if it does not fit. Its parent scrolls, or else
+ * the window, as on a phone.
+ *
+ * @param mayReturn whether to scroll even if the reader has left the element and its scroll margin behind
+ */
+export function scrollToShow(element: Element, mayReturn: boolean): void {
   const { parentElement: parent } = element;
   const isInPanel = parent !== null && getComputedStyle(parent).display !== 'contents';
   const scroller = isInPanel ? parent : document.documentElement;
@@ -43,9 +48,8 @@ export function scrollToShow(element: Element): void {
   const toAlignTopPx = top - (view.top + readPixels(scrollPaddingTop));
   const toAlignBottomPx = bottom + marginPx - (view.bottom - readPixels(scrollPaddingBottom));
 
-  // If the two have different signs, the element is in view already, or fills it.
-  const [, distancePx = 0] = [toAlignTopPx, 0, toAlignBottomPx].toSorted((a, b) => a - b);
-  scroller.scrollBy(0, distancePx);
+  const isLeftBehind = toAlignTopPx + (bottom - top) + marginPx < 0;
+  if (mayReturn || !isLeftBehind) scroller.scrollBy(0, Math.min(toAlignTopPx, Math.max(0, toAlignBottomPx)));
 }
 
 /** Reads a computed length, where `auto` counts as 0. */

@@ -6,6 +6,7 @@ import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
 import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
 import { LEVELS } from '../../lessons/levels.ts';
+import { isRestNotice } from '../../lessons/pauses.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
 import { scrollToShow } from '../common/scrolling.ts';
@@ -36,7 +37,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     if (isSolved && notice === '') {
       scrollTo(0, 0);
     } else if ((notice !== '' || hintCount > 0) && feedbackRef.current !== null) {
-      scrollToShow(feedbackRef.current);
+      // A rest comes unasked, perhaps while the student is typing the next move further down.
+      scrollToShow(feedbackRef.current, !isRestNotice(notice));
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
 
