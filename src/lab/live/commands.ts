@@ -219,5 +219,6 @@ export class LiveCommands {
 function completeMove(move: Move, { isFailure, progress }: ControlResult): Move | undefined {
   if (move.action.kind === 'timeout') return isFailure ? undefined : move;
   if (progress.advanceCount === 0) return undefined;
-  return { ...move, advancesMax: progress.isCutShort ? progress.advanceCount : Infinity, hasFailed: isFailure };
+  const advancesMax = progress.isCutShort ? progress.advanceCount : Infinity;
+  return { ...move, advancesMax, hasFailed: isFailure, isDisturbed: progress.isDisturbed === true };
 }

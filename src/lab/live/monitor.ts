@@ -122,7 +122,10 @@ export class Monitor {
 
   receive(input: MonitorInput): void {
     if (input.kind === 'control') return void this.#control(input.id, input.control);
-    if (input.kind !== 'load') this.#releaseHeldSteps();
+    if (input.kind !== 'load') {
+      this.#releaseHeldSteps();
+      this.#stepper.noteMove();
+    }
     if (input.kind === 'links') {
       this.#recorder.addAction(input.node, input.text);
       this.#healthWatch.forgetElections();

@@ -11,12 +11,16 @@ export interface Move {
   readonly advancesMax?: number;
   /** Whether a run has reached its limit. It has failed, but the time has passed. */
   readonly hasFailed?: boolean;
+  /** See `Progress.isDisturbed`. */
+  readonly isDisturbed?: boolean;
 }
 
 export interface Recording {
   readonly moves: readonly Move[];
-  /** The number of moves since the cluster first ran freely, or undefined if it has always been paused. */
-  readonly laterCount: number | undefined;
+  /** Where real time first had a say, if anywhere. Nothing can be repeated from there on. */
+  readonly end: 'freeRun' | 'disturbedRun' | undefined;
+  /** The number of moves from that end on. */
+  readonly laterCount: number;
 }
 
 export class MoveRecorder {
@@ -36,8 +40,11 @@ export class MoveRecorder {
   /** Waits for the moves that are under way. */
   async read(): Promise<Recording> {
     const allMoves = await Promise.all(this.#moves);
-    const moves = allMoves.slice(0, this.#pausedCount).filter((move) => move !== undefined);
+    const pausedMoves = allMoves.slice(0, this.#pausedCount).filter((move) => move !== undefined);
+    const disturbedIndex = pausedMoves.findIndex(({ isDisturbed }) => isDisturbed === true);
+    const moves = disturbedIndex === -1 ? pausedMoves : pausedMoves.slice(0, disturbedIndex);
     const laterCount = allMoves.filter((move) => move !== undefined).length - moves.length;
-    return { moves, laterCount: this.#pausedCount === undefined ? undefined : laterCount };
+    if (disturbedIndex !== -1) return { moves, end: 'disturbedRun', laterCount };
+    return { moves, end: this.#pausedCount === undefined ? undefined : 'freeRun', laterCount };
   }
 }

@@ -6,20 +6,20 @@
 import type { DashboardSource, SourceOutcome } from '../../dashboard/source.ts';
 import type { Controls } from '../../dashboard/state/dashboard-state.ts';
 import type { Timeline } from '../../dashboard/state/timeline.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
 import type { CodeError } from '../protocol.ts';
 import { LAB_CONTROLS } from './commands.ts';
 import { EditWatch } from './edit-watch.ts';
 import type { Move, Recording } from './moves.ts';
 import type { LiveSource } from './source.ts';
-import { describeException } from './step-text.ts';
 
 /** Whether these moves can be made depends on the code. A fault that cannot be injected is there already. */
 const CODE_DEPENDENT_KINDS: ReadonlySet<string> = new Set(['request', 'change', 'timeout', 'runFor']);
 
 interface Reload {
   readonly next: LiveSource;
-  readonly interruption: PromiseWithResolvers<undefined>;
+  readonly interruption: PromiseWithResolvers<void>;
   isInterrupted: boolean;
   progressText: string;
 }
@@ -89,13 +89,14 @@ export class ReloadableSource implements DashboardSource {
     if (/^reload\s/.test(command)) return { failure: 'Type reload without a file: it starts the same one again' };
     if (command !== 'reload') return await this.current.run(command, onWait);
 
-    const interruption = Promise.withResolvers<undefined>();
-    const reload = {
-      next: this.#startSource(),
-      interruption,
-      isInterrupted: false,
-      progressText: 'Loading your code…',
-    };
+    let next: LiveSource;
+    try {
+      next = this.#startSource();
+    } catch (error) {
+      return reportError({ kind: 'lab', message: getErrorMessage(error) });
+    }
+    const interruption = Promise.withResolvers<void>();
+    const reload = { next, interruption, isInterrupted: false, progressText: 'Loading your code…' };
     this.#reload = reload;
     const outcome = this.#perform(reload).finally(() => (this.#reload = undefined));
     this.#lastReload = outcome;
@@ -124,7 +125,7 @@ export class ReloadableSource implements DashboardSource {
   #interrupt(): void {
     if (this.#reload === undefined) return;
     this.#reload.isInterrupted = true;
-    this.#reload.interruption.resolve(undefined);
+    this.#reload.interruption.resolve();
     // This ends a step or a run of the repetition. It fails only if the new cluster has ended.
     if (this.#startsPaused) this.#reload.next.cluster.control({ kind: 'pause' }).catch(() => undefined);
   }
@@ -132,8 +133,8 @@ export class ReloadableSource implements DashboardSource {
   async #perform(reload: Reload): Promise<SourceOutcome> {
     const { next, interruption } = reload;
     const old = this.current;
-    const ready = Promise.all([old.moves.read(), next.cluster.settle()]);
-    const [recording] = (await Promise.race([ready, interruption.promise])) ?? [];
+    await Promise.race([next.cluster.settle(), interruption.promise]);
+    const recording = reload.isInterrupted || next.cluster.isEnding ? undefined : await finishMoves(old);
     const moves = recording === undefined ? [] : this.#chooseMoves(recording);
     const repetition = await repeatMoves(reload, moves);
 
@@ -141,9 +142,9 @@ export class ReloadableSource implements DashboardSource {
       next.close();
       if (!next.cluster.isEnding) await next.cluster.close();
       const error = await next.cluster.ended;
-      const text =
-        error === undefined ? 'The reload was interrupted, so the old code still runs.' : describeError(error);
-      return { report: { text, tone: error === undefined ? 'plain' : 'warning' }, hasNewCluster: false };
+      if (error !== undefined) return reportError(error);
+      const text = 'The reload was interrupted, so the old code still runs.';
+      return { report: { text, tone: 'plain' }, hasNewCluster: false };
     }
 
     this.#kept = { moves, recordedCount: (await next.moves.read()).moves.length };
@@ -157,23 +158,32 @@ export class ReloadableSource implements DashboardSource {
   }
 
   /** The moves that the last reload could not repeat are kept until the user makes a new move. */
-  #chooseMoves({ moves, laterCount = 0 }: Recording): readonly Move[] {
+  #chooseMoves({ moves, laterCount }: Recording): readonly Move[] {
     return this.#kept?.recordedCount === moves.length + laterCount ? this.#kept.moves : moves;
   }
 
-  #describeReload(moves: readonly Move[], { count, reason }: Repetition, { laterCount }: Recording): string {
+  #describeReload(moves: readonly Move[], { count, reason }: Repetition, { end, laterCount }: Recording): string {
     if (!this.#startsPaused) return 'Reloaded. Moves are repeated only after a start with --paused.';
 
     const countText = `${count < moves.length ? `${count} of ` : ''}${formatCount(moves.length, 'move')}`;
     const sentences = [`Reloaded, and repeated ${countText}.`];
     if (reason !== undefined) sentences.push(`Stopped ${reason}.`);
     if (count < moves.length) sentences.push('The next :reload has them all, unless you make a new move.');
-    if (laterCount !== undefined) {
+    if (end === 'disturbedRun') {
+      const laterText = formatCount(laterCount, 'move');
+      sentences.push(`Left out ${laterText}, from a run during which you made a move: its moment does not repeat.`);
+    } else if (end === 'freeRun') {
       const laterText = laterCount === 0 ? '' : `, and ${formatCount(laterCount, 'later move')}`;
       sentences.push(`Left out the time since Space first resumed${laterText}: real time does not repeat.`);
     }
     return sentences.join(' ');
   }
+}
+
+/** A run may be waiting for what the bug prevents, so it ends where it is, as if by Space. */
+async function finishMoves({ cluster, moves }: LiveSource): Promise<Recording> {
+  if (cluster.pause === 'stepping') await cluster.control({ kind: 'pause' }).catch(() => undefined);
+  return await moves.read();
 }
 
 async function repeatMoves(reload: Reload, moves: readonly Move[]): Promise<Repetition> {
@@ -191,8 +201,10 @@ async function repeatMoves(reload: Reload, moves: readonly Move[]): Promise<Repe
   }
 }
 
-/** The notice has only three lines, so the remedy comes last. The list of events has all of it. */
-function describeError(error: CodeError): string {
-  const [message = '', place = ''] = describeException(error);
-  return `Not reloaded, so the old code still runs. ${place && `Error ${place} · `}${message} ${error.remedy ?? ''}`.trimEnd();
+/** The notice has only three lines, so the source and the remedy come last. The list of events has all of it. */
+function reportError({ message, location, remedy }: CodeError): SourceOutcome {
+  const place = location === undefined ? '' : `${location.file}:${location.line}: `;
+  const details = [place + message, location?.source, remedy].filter(Boolean).join(' · ');
+  const text = `Not reloaded, so the old code still runs. ${details}`;
+  return { report: { text, tone: 'warning' }, hasNewCluster: false };
 }

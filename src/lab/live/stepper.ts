@@ -42,6 +42,8 @@ export class Stepper {
   readonly #queue = new StepQueue();
   /** The job that has begun last. */
   #job: Job = { progress: { advanceCount: 0, isCutShort: false }, advancesMax: undefined };
+  /** The run that was asked for last. It may still wait for the job before it. */
+  #lastRun: Job = this.#job;
   /** Each alarm is a new object, so that a step can tell whether one has come while it waited. */
   #lastAlarm: { readonly kind: AlarmKind } | undefined;
 
@@ -78,6 +80,11 @@ export class Stepper {
       default:
         return unreachable(control);
     }
+  }
+
+  /** Called for each fault and request of the user. */
+  noteMove(): void {
+    if (this.#queue.isInRun) this.#lastRun.progress.isDisturbed = true;
   }
 
   stopAt(kind: AlarmKind): void {
@@ -171,6 +178,7 @@ export class Stepper {
     };
 
     const oldAlarm = this.#lastAlarm;
+    this.#lastRun = job;
     this.#scheduler.pause();
     const result = await this.#queue.addRun(async (signal): Promise<RunResult> => {
       await this.#settle();

@@ -59,7 +59,9 @@ async function openLab(path = writeFiles(readSource({ name: '' })), startsPaused
     },
     readScene() {
       const { atMs, nodes, summary, keyspace } = source.read();
-      const { hint: _, alarmCount: __, ...header } = summary;
+      const { hint: _, alarmCount: __, outcome, ...rest } = summary;
+      // An outcome is timed by the views, which come in real time.
+      const header = { ...rest, hasOutcome: outcome !== undefined };
       const rows = source.messageLog.read().rows;
       return { atMs, header, keyspace, rows, nodes: nodes.map((node) => ({ ...node, threadId: 0 })) };
     },
@@ -161,9 +163,9 @@ test('the hint names an imported file, and goes when the edit is undone', async 
 });
 
 test.for<[string, Edit, RegExp]>([
-  ['does not compile', [ON_COMMAND, `${ON_COMMAND} const = ;`], /raft\.ts:\d+: .*const = ;/],
+  ['does not compile', [ON_COMMAND, `${ON_COMMAND} const = ;`], /raft\.ts:\d+: Unexpected token.*const = ;/],
   ['throws at its start', ['Object.assign(this, saved);', 'throw Error("no");'], /raft\.ts:\d+: .*Error: no/],
-  ['ends its run in a move', [ON_COMMAND, `${ON_COMMAND} for (;;) {}`], /raft\.ts:\d+: .*for \(;;\).*loop/],
+  ['ends its run in a move', [ON_COMMAND, `${ON_COMMAND} for (;;) {}`], /raft\.ts:\d+: .*loop.*for \(;;\)/],
 ])('code that %s costs neither the scene nor the moves', async ([, edit, error]) => {
   const lab = await openLab();
   await lab.type(...WRITE);
@@ -230,6 +232,31 @@ test('what follows a resume is left out', async () => {
     /^Reloaded, and repeated 5 moves\. Left out .* 2 later moves.* The load is off\.$/,
   );
   expect(lab.readScene()).toEqual(scene);
+});
+
+test('a run during which a move was made is left out, and so is what follows', async () => {
+  const lab = await openLab();
+  await lab.type('partition n1 | n2 | n3 | n4 | n5');
+  const scene = lab.readScene();
+  const run = lab.type('run until leader within 100000s');
+  await until('the run has begun', () => lab.source.read().atMs > 500);
+  lab.press('h');
+  await run;
+  expect(await lab.reload()).toMatch(/^Reloaded, and repeated 1 move\. Left out 2 moves, from a run during which/);
+  expect(lab.readScene()).toEqual(scene);
+});
+
+test('a reload ends the run of the old cluster, instead of waiting for it', async () => {
+  const lab = await openLab();
+  void lab.session.run(LONG_RUN);
+  expect(await lab.reload()).toBe('Reloaded, and repeated 1 move.');
+});
+
+test('a temporary folder that is gone costs no scene', async () => {
+  const lab = await openLab();
+  vi.stubEnv('TMPDIR', join(temporaryDirectory(), 'gone'));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(await lab.reload()).toMatch(/^Not reloaded, so the old code still runs\. ENOENT/);
 });
 
 test('without --paused, the new code just starts', async () => {
