@@ -32,7 +32,6 @@ test.each([
   ['crash n1; crash n2; crash n3; add', 'no response, so'],
   ['crash n1; crash n2; wipe n3; restart n3', ''],
   ['disk leader slow; disk n1 slow; disk n2 slow; disk n3 slow; replace n2', 'n6 replaces n2'],
-  ['clock n4 slow; disk n4 failing; isolate n4', ''],
   ['clock n1 slow; clock n2 slow; clock n3 slow; clock n4 slow; clock n5 slow; crash leader', ''],
 ])('every effect of "%s" plays before the rest', async (moves, outcome) => {
   const player = await play(moves.split('; '));
@@ -60,6 +59,12 @@ test('the rest names the servers that keep starting elections, and comes within 
   expect(player.view.notice).toMatch(/n4 cannot get votes.*go on under Run/);
   expect(player.view.notice).not.toContain('Nothing more happens');
   expect(player.view.endMs - endMs).toBeLessThan(1000);
+});
+
+test('a server with a slow clock has begun its elections when the rest names it', async () => {
+  const { view } = await play(['clock n4 slow', 'isolate n4']);
+  expect(view.notice).toContain('n4 cannot get votes');
+  expect(view.trace.at(-1)?.servers[3]?.role).toBe('candidate');
 });
 
 test('a scene of the essay rests too', async () => {
