@@ -5,7 +5,7 @@ import { LEVELS } from '../src/learn/lessons/levels.ts';
 import { PARTS } from '../src/learn/lessons/parts.ts';
 import { listSlides } from '../src/learn/lessons/slides.ts';
 import { at, defined } from '../src/lib/assert.ts';
-import { readPage } from './support/readme.ts';
+import { findPassage, readPage } from './support/readme.ts';
 
 interface Row {
   readonly startMinute: number;
@@ -14,10 +14,7 @@ interface Row {
   readonly text: string;
 }
 
-const CHAPTER = defined(
-  /^## A workshop\n(.*?)^### Questions/ms.exec(readPage('src/guides/workshops.md'))?.[1],
-  'plans',
-);
+const CHAPTER = findPassage(/(?<=^## A workshop\n).*?(?=^### Questions)/ms);
 const [INTRODUCTION = '', ...PLANS] = CHAPTER.split(/^### /m);
 const WORKSHEET = readPage('src/guides/worksheet.md');
 

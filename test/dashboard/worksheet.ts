@@ -5,7 +5,7 @@
 
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, defined } from '../../src/lib/assert.ts';
-import { readPage } from '../support/readme.ts';
+import { findPassage, readPage } from '../support/readme.ts';
 
 export interface Action {
   /**
@@ -44,9 +44,7 @@ const [, COLUMNS, ROWS] = /at least (\d+)×(\d+) cells/.exec(INTRODUCTION) ?? []
 export const REQUIRED_SIZE: Size = { width: Number(COLUMNS), height: Number(ROWS) };
 
 /** What the teacher does at the beginning of a first workshop. */
-export const OPENING: readonly Action[] = parseActions(
-  defined(/\*\*A first workshop opens.*?\n\n/s.exec(readPage('src/guides/workshops.md'))?.[0], 'opening'),
-);
+export const OPENING: readonly Action[] = parseActions(findPassage(/\*\*A first workshop opens.*?\n\n/s));
 
 /** What students do after each start of the demo. */
 export const PREPARATION: readonly Action[] = parseActions(

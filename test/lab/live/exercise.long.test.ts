@@ -1,16 +1,16 @@
-/** Plays the exercise of src/guides/lab.md from its own text, in a real terminal. */
+/** Plays the guides' exercise for `lab run` from its own text, in a real terminal. */
 
 import { dirname } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { BIN } from '../../cli/processes.ts';
 import { type Action, listItems, listQuotes, parseActions, showsQuotes } from '../../dashboard/worksheet.ts';
 import { openPty, pollScreen, type Pty } from '../../support/pty.ts';
-import { readPage } from '../../support/readme.ts';
+import { findPassage } from '../../support/readme.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 import { writeNode } from '../adapters/nodes.ts';
 
-const SECTION = defined(/### An exercise.*?<\/details>/s.exec(readPage('src/guides/lab.md'))?.[0], 'the exercise');
+const SECTION = findPassage(/# An exercise.*?<\/details>/s);
 const [STEPS = [], ANSWERS = []] = SECTION.split('<details>').map(listItems);
 const PRESSES_MAX = 6;
 

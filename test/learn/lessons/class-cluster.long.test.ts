@@ -9,10 +9,9 @@ import { at } from '../../../src/lib/assert.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
-import { findCodeBlocks, readPage } from '../../support/readme.ts';
+import { findCodeBlocks } from '../../support/readme.ts';
 import { requireLinux } from '../../support/requirements.ts';
 
-const PAGE = readPage('src/guides/workshops.md');
 /** A subnet of its own lets the test use the ports of the text. Only Linux answers at every loopback address. */
 const SUBNET = `127.${randomInt(1, 255)}.${randomInt(1, 255)}`;
 const LAPTOPS = [1, 2, 3, 4, 5];
@@ -20,7 +19,7 @@ const POLL = { timeout: 40_000 };
 
 /** Returns the arguments of one line of a block, as the student at `laptop` types it. */
 function readCommand(tag: string, lineIndex: number, laptop: number, neighbour = laptop): readonly string[] {
-  return at(findCodeBlocks(`class-${tag}`, PAGE).join('').split('\n'), lineIndex)
+  return at(findCodeBlocks(`class-${tag}`).join('').split('\n'), lineIndex)
     .replace('npx oxide-kv ', '')
     .replace('MY_IP', `IP${laptop}`)
     .replace('NEIGHBOUR_IP', `IP${neighbour}`)

@@ -4,7 +4,6 @@
  * not solve the level.
  */
 
-import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { parseGoals } from '../../../src/learn/lessons/lesson.ts';
 import { type LevelCheckResult, checkLevel } from '../../../src/learn/lessons/level-check.ts';
@@ -12,6 +11,7 @@ import { playLevel } from '../../../src/learn/lessons/level-play.ts';
 import { countSolutionActions, describeTask, parseLevel } from '../../../src/learn/lessons/level.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/learn/lessons/rule-effect.ts';
+import { findCodeBlocks } from '../../support/readme.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import { openExecutor } from './start-executor.ts';
 
@@ -145,8 +145,7 @@ test('a level whose leaders append a no-op introduces it in its task', () => {
 
 test('the example level in the guide passes all checks', async () => {
   const executor = await openExecutor();
-  const readme = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
-  const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
+  const level = parseLevel(findCodeBlocks('level').join(''));
   const findings: LevelCheckResult[] = [];
   for await (const finding of checkLevel(level, executor)) findings.push(finding);
   expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);

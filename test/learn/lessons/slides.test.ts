@@ -7,7 +7,7 @@ import {
   listSlides,
   tellsAnswer,
 } from '../../../src/learn/lessons/slides.ts';
-import { readPage } from '../../support/readme.ts';
+import { findSection } from '../../support/readme.ts';
 
 const SLIDES = PARTS.flatMap((part) => listSlides(true, part));
 
@@ -48,7 +48,7 @@ test('no slide speaks of the page, or of its sections', () => {
 });
 
 test('the guide answers the closing questions, which have a slide', () => {
-  const guide = readPage('src/guides/workshops.md').replaceAll("'", '’');
+  const guide = findSection('Questions').replaceAll("'", '’');
   for (const question of CLOSING_QUESTIONS) expect(guide).toContain(`- **${question}** `);
   expect(SLIDES.filter(({ kind }) => kind === 'closing').map(({ chapter }) => chapter.title)).toEqual([
     expect.stringMatching(/^22\. /),

@@ -5,15 +5,15 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Browser, Frame, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { openFirefox } from '../../support/firefox.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { findPassage } from '../../support/readme.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 import { findCenteredSection, installIsInView, isPartInView, waitForFrames } from './page-probes.ts';
 
-const GUIDE = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
-const FRAME_LINE = defined(/<iframe .*<\/iframe>/.exec(GUIDE)?.[0], 'the line of the guide');
+const FRAME_LINE = findPassage(/<iframe .*<\/iframe>/);
 /** The course is at 127.0.0.1, so the second is another site. */
 const FRAME_HOSTS = ['127.0.0.1', 'localhost'];
 const SECTION = 'committing';

@@ -18,6 +18,7 @@ import { type Edit, withFixture } from '../../lab/fixtures.ts';
 import { READS } from '../../lab/optional-stages.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { findPassage } from '../../support/readme.ts';
 import { inspectSection, installIsInView, installProbe, isPartInView, listAccessibilityFaults } from './page-probes.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
@@ -56,7 +57,7 @@ test('the page has nothing that is known to fail in its oldest browsers, which t
   expect(html.match(/light-dark\(|(?<!-)text-decoration:[\w-]+ /g)).toBeNull();
   expect(html.match(/Intl\.Segmenter|captureStackTrace\(|,["'`]g?v["'`]\)/g)).toBeNull();
 
-  const guide = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
+  const guide = findPassage(/^The page needs at least .*/m);
   expect(guide).toContain(defined(/at least Chrome.*\d/.exec(html)?.[0], 'list of browsers'));
 });
 

@@ -4,7 +4,6 @@
  * has `EVERYTHING=1`, which takes hours.
  */
 
-import { readFileSync } from 'node:fs';
 import { afterEach, expect, test, vi } from 'vitest';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { type Level, parseLevel } from '../../../src/learn/lessons/level.ts';
@@ -15,6 +14,7 @@ import type { Player } from '../../../src/learn/web/play/player.ts';
 import { checkAsStudent, checkNotice } from '../../../src/learn/web/play/student-check.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/script/executor.ts';
+import { findCodeBlocks } from '../../support/readme.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { ADVICE_WALKS } from './advice-walks.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
@@ -237,7 +237,6 @@ test('an old leader that commits after the new one has committed the same index 
 });
 
 test('a student of the example level in the guide reads no false statement', async () => {
-  const readme = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
-  const source = /```text level\n(.*?)```/s.exec(readme)?.[1] ?? '';
+  const source = findCodeBlocks('level').join('');
   expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toBe('');
 });
