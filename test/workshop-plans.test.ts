@@ -1,11 +1,11 @@
-/** Checks the arithmetic of the plans in src/guides/workshops.md, by the estimates that the guide itself states. */
+/** Checks the arithmetic of the workshop plans, by the estimates that the guide itself states. */
 
 import { describe, expect, test } from 'vitest';
 import { LEVELS } from '../src/learn/lessons/levels.ts';
 import { PARTS } from '../src/learn/lessons/parts.ts';
 import { listSlides } from '../src/learn/lessons/slides.ts';
 import { at, defined } from '../src/lib/assert.ts';
-import { findPassage, readPage } from './support/readme.ts';
+import { GUIDES, findSection, readPage } from './support/readme.ts';
 
 interface Row {
   readonly startMinute: number;
@@ -14,14 +14,15 @@ interface Row {
   readonly text: string;
 }
 
-const CHAPTER = findPassage(/(?<=^## A workshop\n).*?(?=^### Questions)/ms);
-const [INTRODUCTION = '', ...PLANS] = CHAPTER.split(/^### /m);
+/** A plan is any section with a timetable. Its text begins with its heading. */
+const PLANS = [...GUIDES.values()].flatMap((page) => page.split(/^#+ /m)).filter((text) => /\| who +\|/.test(text));
+const ESTIMATES = findSection('How the times are estimated');
 const WORKSHEET = readPage('src/guides/worksheet.md');
 
-const SLIDE_MINUTES = readNumber(INTRODUCTION, /(\d+) seconds for a slide/) / 60;
-const VOTE_MINUTES = readNumber(INTRODUCTION, /(\d+) minute for each vote/);
-const LEVEL_MINUTES = readNumber(INTRODUCTION, /(\d+) minutes for a level/);
-const TOUR_MINUTES = readNumber(INTRODUCTION, /(\d+) minutes for \[the tour/);
+const SLIDE_MINUTES = readNumber(ESTIMATES, /(\d+) seconds for a slide/) / 60;
+const VOTE_MINUTES = readNumber(ESTIMATES, /(\d+) minute for each vote/);
+const LEVEL_MINUTES = readNumber(ESTIMATES, /(\d+) minutes for a level/);
+const TOUR_MINUTES = readNumber(ESTIMATES, /(\d+) minutes for \[the tour/);
 const WORKSHEET_MINUTES = readNumber(WORKSHEET, /for (\d+) minutes/);
 const STORE_EXPERIMENT_MINUTES = readNumber(readPage('src/guides/store-experiments.md'), /about (\d+) minutes/);
 const EXPERIMENT_COUNT = [...WORKSHEET.matchAll(/^## \d/gm)].length;
@@ -104,6 +105,11 @@ describe.each(PLANS.map((plan) => [at(plan.split('\n'), 0), plan]))('the plan "%
     expect(plan).toContain('**Needs:**');
     expect(plan).toMatch(/\*\*Homework:\*\* .*(?:the downloaded page|their clone|the installed package)/);
   });
+});
+
+test('the table from which a teacher chooses links to exactly these plans', () => {
+  const links = findSection('Teach Raft in a workshop').matchAll(/^\| \[(.+?)\]\(#/gm);
+  expect(Array.from(links, ([, title]) => title)).toEqual(PLANS.map((plan) => at(plan.split('\n'), 0)));
 });
 
 test.each(['Only terminals', 'A first hour', 'A second hour'])('the plan "%s" needs only terminals', (title) => {
