@@ -28,7 +28,7 @@ export function checkIsObservable(condition: Condition): void {
   if (isObservable(condition)) return;
   const syntaxes = CONDITIONS.filter(isObservable).map(({ syntax }) => syntax);
   const examples = syntaxes.filter((syntax) => syntax.length <= LISTED_CHARACTERS_MAX).join(', ');
-  throw new Error(`the lab cannot observe that. It takes: ${examples}, and more (see its guide)`);
+  throw new Error(`the lab cannot observe that. It takes: ${examples}; more: guides/commands.md`);
 }
 
 export class Breakpoints {
