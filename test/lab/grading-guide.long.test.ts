@@ -56,13 +56,14 @@ test('a class gets one table, with a column for each seed', requirePrograms('sh'
   // The first failure writes raft.failure.html, which the check with the second seed must not take for a node.
   const folder = writeClass({
     'anna van Berg/raft.ts': readSource({ name: '' }),
-    'ben/raft.ts': readSkeleton('typescript'),
+    'ben/raft.ts': createNodeSource("this.role = 'leader';"),
   });
   expect(await grade(folder, '1 5 6')).toEqual([
     ['student', 'seed 5', 'seed 6'],
     ['anna van Berg', 'passed', 'passed'],
     ['ben', 'failed (0 of 1)', 'failed (0 of 1)'],
   ]);
+  expect(existsSync(join(folder, 'submissions/ben/raft.failure.html'))).toBe(true);
   expect(readFileSync(join(folder, 'reports/anna van Berg-6.txt'), 'utf8')).toContain('Stage 1, election: passed');
 });
 
