@@ -5,7 +5,7 @@
 
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, defined } from '../../src/lib/assert.ts';
-import { findPassage, readPage } from '../support/readme.ts';
+import { GUIDES, findPassage } from '../support/readme.ts';
 
 export interface Action {
   /**
@@ -33,10 +33,13 @@ export interface Experiment {
   readonly edit: { readonly path: string; readonly oldLine: string; readonly newLine: string } | undefined;
 }
 
-const [INTRODUCTION = '', ...WORKSHEET_SECTIONS] = readPage('src/guides/worksheet.md').split(/^## /m);
-const LATER_PAGES = ['more', 'paper', 'store'].map((name) =>
-  readPage(`src/guides/${name}-experiments.md`).split(/^## /m),
-);
+/** The guides with numbered sections and folded answers, split at their headings, in the order of those numbers. */
+const EXPERIMENT_PAGES = [...GUIDES.values()]
+  .filter((page) => /^## \d+\. .*<details>/ms.test(page))
+  .map((page) => page.split(/^## /m))
+  .toSorted((a, b) => Number.parseInt(at(a, 1), 10) - Number.parseInt(at(b, 1), 10));
+const [INTRODUCTION = '', ...WORKSHEET_SECTIONS] = at(EXPERIMENT_PAGES, 0);
+const LATER_PAGES = EXPERIMENT_PAGES.slice(1);
 const SECTIONS = [...WORKSHEET_SECTIONS, ...LATER_PAGES.flatMap((page) => page.slice(1))];
 
 const [, COLUMNS, ROWS] = /at least (\d+)×(\d+) cells/.exec(INTRODUCTION) ?? [];
