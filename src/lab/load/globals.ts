@@ -51,7 +51,7 @@ export const REMEDY_BY_REFUSED_NAME: ReadonlyMap<string, string> = new Map(
 
 /** The globals to which people add helpers. */
 const EXTENDED_GLOBALS =
-  'Object Function Array Map Set WeakMap Iterator String Number BigInt Boolean RegExp Error Uint8Array Math JSON';
+  'Object Function Array Map Set WeakMap Iterator String Number BigInt Boolean RegExp Error Uint8Array Buffer Math JSON console';
 
 /** Ends the current event with an error. */
 type Reject = (message: string, remedy: string) => never;

@@ -65,6 +65,7 @@ describe('a node behind an adapter', { ...requireLinux('python3', 'go', 'gofmt',
     ['def add():\n    add.count += 1\nadd.count = 0', 'add(); count = add.count'],
     ['import itertools\nIDS = itertools.count(1)', 'count = next(IDS)'],
     ['next_id = iter(range(1, 9)).__next__', 'count = next_id()'],
+    ['from array import array\ndata = array("i")', 'data.append(0); count = len(data)'],
     ['data = bytearray()', 'data.append(0); count = len(data)'],
   ])('shares no variables in Python, and loses them in a crash: %j', async ([declaration, statement]) => {
     const source = `${declaration}

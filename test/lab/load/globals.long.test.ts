@@ -113,6 +113,8 @@ test.each([
 
 test.for([
   ["Object.defineProperty(Array.prototype, 'final', { get() { return this.at(-1); } });", '', 'Array.prototype.final'],
+  ["Object.defineProperty(Buffer.prototype, 'final', { value() {} });", '', 'Buffer.prototype.final'],
+  ["Object.defineProperty(console, 'show', { value() {} });", '', 'console.show'],
   ['Object.defineProperties(Math, { limit: { value() {} } });', '', 'Math.limit'],
   ['', "x = Object.defineProperty(Map, 'make', { value() {} });", 'Map.make'],
 ] as const)(

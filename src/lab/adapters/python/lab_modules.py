@@ -4,6 +4,7 @@ import builtins
 import gc
 import importlib.util
 import sys
+from array import array
 from collections.abc import Iterator
 from io import IOBase
 from pathlib import Path
@@ -139,7 +140,7 @@ def hides_state(value):
     A stream such as sys.stderr is an iterator too, but it belongs to the process.
     """
     kind = type(value)
-    return issubclass(kind, (Iterator, bytearray)) and not issubclass(kind, IOBase)
+    return issubclass(kind, (Iterator, array, bytearray)) and not issubclass(kind, IOBase)
 
 
 def list_variables(namespace):
