@@ -67,6 +67,16 @@ test('a server with a slow clock has begun its elections when the rest names it'
   expect(view.trace.at(-1)?.servers[3]?.role).toBe('candidate');
 });
 
+test.each([
+  ['add learner', 'partition n1 n2 n3 | n4 n5 n6', /n4 and n5 cannot get votes/],
+  ['hold votes', 'crash leader', /and n\d cannot get votes/],
+])('after "%s" and "%s", the rest comes once the elections have failed for long', async (first, second, text) => {
+  const player = await play([first]);
+  await player.runCommand(second);
+  await watch(player, 15_000);
+  expect(player.view.notice).toMatch(text);
+});
+
 test('a scene of the essay rests too', async () => {
   const player = await play(['crash n1'], 'request-vote');
   expect(player.view.notice).toMatch(REST);
