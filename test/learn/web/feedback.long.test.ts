@@ -154,19 +154,22 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.locator('.server.is-crashed').count()).toBe(1);
   });
 
-  test('shows on a phone why free play rests, but does not pull the student back from further down', async () => {
+  test('shows on a phone why free play rests, and moves no button for that', async () => {
     const page = await openPage('free', 390);
     await page.getByLabel('Speed').selectOption('1');
-    await click(page, 'Play');
-    await page.getByText('Nothing more happens').waitFor();
     await page.evaluate(() => scrollTo(0, 0));
-    await makeMoves(page, 'Isolate n4');
-    await page.getByText('n4 cannot get votes').waitFor();
-    await expect.poll(() => page.evaluate(isPartInView, '.feedback')).toBe(true);
+    const button = page.locator('.toolbox button').first();
+    const box = await button.boundingBox();
+    // Playwright would scroll before a click.
+    await page.getByRole('button', { name: 'Play', exact: true }).dispatchEvent('click');
+    await page.getByText('Nothing more happens').waitFor();
+    await settle(page);
+    expect(await page.evaluate(isPartInView, '.feedback')).toBe(true);
+    expect(await button.boundingBox()).toEqual(box);
 
     await page.getByLabel('Command').evaluate((input) => input.scrollIntoView());
-    await type(page, 'crash n4');
-    await page.getByText('Nothing more happens').waitFor();
+    await type(page, 'isolate n4');
+    await page.getByText('n4 cannot get votes').waitFor();
     await settle(page);
     expect(await page.evaluate(isPartInView, '.toolbox input')).toBe(true);
   });

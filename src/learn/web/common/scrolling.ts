@@ -33,10 +33,8 @@ export function moveTabStart(element: Element): void {
 /**
  * Scrolls as little as is needed to show an element, or its beginning if it does not fit. Its parent scrolls, or else
  * the window, as on a phone.
- *
- * @param mayReturn whether to scroll even if the reader has left the element and its scroll margin behind
  */
-export function scrollToShow(element: Element, mayReturn: boolean): void {
+export function scrollToShow(element: Element): void {
   const { parentElement: parent } = element;
   const isInPanel = parent !== null && getComputedStyle(parent).display !== 'contents';
   const scroller = isInPanel ? parent : document.documentElement;
@@ -48,8 +46,7 @@ export function scrollToShow(element: Element, mayReturn: boolean): void {
   const toAlignTopPx = top - (view.top + readPixels(scrollPaddingTop));
   const toAlignBottomPx = bottom + marginPx - (view.bottom - readPixels(scrollPaddingBottom));
 
-  const isLeftBehind = toAlignTopPx + (bottom - top) + marginPx < 0;
-  if (mayReturn || !isLeftBehind) scroller.scrollBy(0, Math.min(toAlignTopPx, Math.max(0, toAlignBottomPx)));
+  scroller.scrollBy(0, Math.min(toAlignTopPx, Math.max(0, toAlignBottomPx)));
 }
 
 /** Reads a computed length, where `auto` counts as 0. */

@@ -33,12 +33,11 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been
-    // solved.
+    // solved. A rest comes unasked, so it must not move the button that the student is about to press.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
-    } else if ((notice !== '' || hintCount > 0) && feedbackRef.current !== null) {
-      // A rest comes unasked, perhaps while the student is typing the next move further down.
-      scrollToShow(feedbackRef.current, !isRestNotice(notice));
+    } else if ((notice !== '' || hintCount > 0) && !isRestNotice(notice) && feedbackRef.current !== null) {
+      scrollToShow(feedbackRef.current);
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
 
