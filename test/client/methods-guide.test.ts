@@ -36,7 +36,7 @@ test('the table has every method, with its parameters and options', () => {
 
 test.each(METHODS)('the guide and the docstring of $call name the same errors', ({ call, docstring }) => {
   const commonCodes = findAll(API, /^ \* - `(\w+)`:/gm);
-  const introduction = SECTION.slice(0, SECTION.indexOf('|'));
+  const introduction = findSection('Errors of any call');
   for (const code of commonCodes) expect(introduction).toContain(`\`${code}\``);
 
   const thrownCodes = findAll(docstring.split('@throws')[1] ?? '', /`(\w+)` (?:if|when|for|after)\b/g);
