@@ -565,7 +565,8 @@ test.each([
   service.status = { ...STATUS, leader: undefined, members: [] };
   service.intercept = ({ kind }) =>
     kind === 'status' ? undefined : createErrorReply('unavailable', 'This node waits to be added to a cluster');
-  const { err } = await timeouts.expireAfterAttempts(
+  // The command begins with two reads at once, which look for the marker of a shard.
+  const { err } = await timeouts.expireAfterFailures(
     2,
     runCommand([...argv, '-e', `127.0.0.1:${server.port}`, ...LONG_TIMEOUT_ARGS]),
   );
