@@ -117,10 +117,12 @@ describe('commands on two clusters', () => {
   test('import skips the internal keys of a cluster', async () => {
     for (const key of KEYS) await runCommand(['set', key, key]);
     const beginTxRequest = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
-    expect(await sendLine(a, { BeginTx: beginTxRequest })).toMatchObject({ status: 'ok' });
-    const file = join(folder, 'one.jsonl');
-    // The command line exports no single shard, but version 0.1.0 did.
+    // A shard refuses this line, and the command line exports no single shard. But version 0.1.0 did both.
+    expect(await sendLine(c, { BeginTx: beginTxRequest })).toMatchObject({ status: 'ok' });
     const shardClient = await connect(`etcd://${a}`);
+    for (const { key, value } of await at(clusters, 2).client().scan('')) await shardClient.set(key, value);
+    await at(clusters, 2).reset();
+    const file = join(folder, 'one.jsonl');
     const records = (await shardClient.scan('')).map(({ key, value }) => ({ key: String(key), value: String(value) }));
     await shardClient.close();
     writeFileSync(file, records.map((record) => `${JSON.stringify(record)}\n`).join(''));
