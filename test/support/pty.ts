@@ -19,6 +19,10 @@ const TIMEOUT_MS = 45_000;
  */
 const POLL_MS_MIN = 40;
 const POLL_MS_MAX = 200;
+/** A program that was stopped or killed in the middle of a frame never ends it. */
+const FRAME_MS_MAX = 3000;
+/** The private mode that a program sets while it draws a frame. */
+const SYNCHRONIZED_OUTPUT_MODE = 2026;
 
 /** The modes of the terminal itself, independent of what it shows. */
 export interface TerminalFlags {
@@ -33,7 +37,7 @@ export interface Pty {
   sendKeys(...names: readonly string[]): void;
   /** Pastes text as a terminal does: between marks, if the program has asked for them. */
   paste(text: string): void;
-  /** Returns the text on the screen. */
+  /** Returns the text on the screen, but not while a frame is half drawn over another. */
   screen(): string;
   /** Returns the text on the screen together with the scrollback. */
   history(): string;
@@ -79,8 +83,19 @@ class TmuxPty implements Pty {
     this.#runTmux('set-buffer', text, ';', 'paste-buffer', '-p', '-t', 'ui');
   }
 
+  /**
+   * tmux captures a frame that it has read only in part. A frame is drawn from the top, and leaves the cursor below its
+   * last row. So text below the cursor is the rest of the frame before. The cursor's own row does not tell, because a
+   * prompt stands there too, and so the last row of a frame may still be incomplete.
+   */
   screen(): string {
-    return this.#runTmux('capture-pane', '-p', '-t', 'ui');
+    const deadline = Date.now() + FRAME_MS_MAX;
+    const printCursorRow = ['display', '-p', '-t', 'ui', '#{?alternate_on,#{cursor_y},#{pane_height}}'];
+    for (;;) {
+      const [cursorRow, ...rows] = this.#runTmux(...printCursorRow, ';', 'capture-pane', '-p', '-t', 'ui').split('\n');
+      const isWhole = rows.slice(Number(cursorRow) + 1).every((row) => row === '');
+      if (isWhole || Date.now() > deadline) return rows.join('\n');
+    }
   }
 
   history(): string {
@@ -124,10 +139,15 @@ class ScriptPty implements Pty {
   readonly #child: ChildProcess;
   readonly #terminal: headless.Terminal;
   #rawOutput = '';
+  #screenBeforeFrame = '';
 
   constructor() {
     const { columns, rows } = SIZE;
     this.#terminal = new headless.Terminal({ cols: columns, rows, allowProposedApi: true, scrollback: 1000 });
+    this.#terminal.parser.registerCsiHandler({ prefix: '?', final: 'h' }, (modes) => {
+      if (modes.includes(SYNCHRONIZED_OUTPUT_MODE)) this.#screenBeforeFrame = this.screen();
+      return false;
+    });
     const command = `stty rows ${rows} cols ${columns}; exec ${SHELL}`;
     const args =
       process.platform === 'linux' ? ['-qfec', command, '/dev/null'] : ['-q', '/dev/null', 'sh', '-c', command];
@@ -152,6 +172,7 @@ class ScriptPty implements Pty {
   }
 
   screen(): string {
+    if (this.#terminal.modes.synchronizedOutputMode) return this.#screenBeforeFrame;
     const { active } = this.#terminal.buffer;
     return Array.from(
       { length: this.#terminal.rows },
