@@ -9,6 +9,28 @@ import { openPty, PROMPT, pollScreen } from '../support/pty.ts';
 
 const PAGES_MAX = 70;
 const STEP_HINT = 'for each step.';
+/** What the pages say, in this order. */
+const TOPICS = [
+  /n\d is the leader/,
+  /entry at index \d+/,
+  /pause the cluster/,
+  /for each step/,
+  /has won/,
+  /pre-vote/,
+  /RequestVote/,
+  /up-to-date/,
+  /persistent state/,
+  /check-quorum/,
+  /consistency check/,
+  /waits for a majority/,
+  /ReadIndex/,
+  /InstallSnapshot/,
+  /Running nodes: 2 of 5/,
+  /unavailable/,
+  /asked for votes, but n\d/,
+  /election restriction/,
+  /Leader Completeness/,
+];
 
 /** Returns the top border of the tour's panel, and the text of the panel as one line. */
 function readPage(screen: string): { readonly topBorder: string; readonly text: string } {
@@ -65,9 +87,11 @@ test('plays the tour on a real cluster', async () => {
     expect(screen).toMatch(/c crash +r restart .* h heal/);
     pty.sendKeys(...(chooseKeys(page) ?? []));
   }
-  expect(pages.join('\n')).toMatch(
-    /n\d is the leader.*entry at index \d+.*pause the cluster.*for each step.*has won.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked for votes, but n\d.*election restriction.*Leader Completeness/s,
-  );
+  let laterText = pages.join('\n');
+  for (const topic of TOPICS) {
+    expect(laterText).toMatch(topic);
+    laterText = laterText.slice(laterText.search(topic));
+  }
   await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
   pty.sendKeys('q');
   await pollScreen(
