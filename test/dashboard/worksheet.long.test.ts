@@ -329,7 +329,9 @@ async function runInShell(pty: Pty, command: string): Promise<void> {
 /** Presses hotkeys, and waits for the effect of the last one if the next action could otherwise overtake it. */
 async function pressKeys({ pty, isCareful }: Student, keys: string): Promise<void> {
   const before = pty.screen();
-  pty.sendKeys(keys === '↑' ? 'Up' : keys);
+  // A step can take two frames, so a hasty student may have queued one more, and Space would only interrupt that.
+  if (keys === 'Space' && isPaused(before) && isCareful !== true) pty.sendKeys(':', 'resume', 'Enter');
+  else pty.sendKeys(keys === '↑' ? 'Up' : keys);
 
   if (keys === 'q') {
     await pollScreen(pty, 'the shell', (screen) => screen.trimEnd().endsWith(PROMPT));
