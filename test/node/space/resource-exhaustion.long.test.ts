@@ -93,6 +93,23 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
   });
 
+  test.each([1, 2, 3])('names the cause if no byte is left for the session of the first write at n%i', (id) => {
+    const { network } = startCluster({ storage });
+    fillDisks(network, [1, 2, 3]);
+    network.run(network.nowMs + 500);
+
+    const write = network.submit(id, createPutRequest('refused'), { forward: true, retryInNodeSession: true });
+    expect(network.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
+    expect(write.outcome).toMatchObject({ code: 'storage_full', message: expect.stringContaining('disk is full') });
+
+    removeDiskLimits(network);
+    network.run(network.nowMs + 1000);
+    const retry = network.submit(id, createPutRequest('again'), { forward: true, retryInNodeSession: true });
+    expect(network.runUntil(() => retry.outcome !== undefined, 5000)).toBe(true);
+    expect(retry.outcome).toMatchObject({ kind: 'done' });
+    expect(extractValue(network.submitAndWait(id, createGetRequest('refused')))).toBe('absent');
+  });
+
   test('uses the reserved space to elect a leader and serve reads after a restart', () => {
     const { network } = startCluster({ storage });
     fillDisks(network, [1, 2, 3], 100_000);
