@@ -1,7 +1,7 @@
 /** Compares the guide's tables of commands and conditions with the lists that the parser uses. */
 
 import { expect, test } from 'vitest';
-import { LAB_CONTROLS } from '../src/lab/live/commands.ts';
+import { LAB_CONTROLS } from '../src/lab/live/source.ts';
 import { COMMANDS, matchesCommand } from '../src/script/commands.ts';
 import { CONDITIONS } from '../src/script/conditions.ts';
 import { findSection } from './support/readme.ts';

@@ -1,224 +1,167 @@
-/** Executes the dashboard's commands on a cluster of the student's nodes. */
+/** Injects the user's faults and requests, and writes the load. Each is checked against the cluster as it is then. */
 
+import type { NetworkFaults } from '../../cluster/network-faults.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
-import { STORE_CONTROLS } from '../../dashboard/input/actions.ts';
-import type { CommandOutcome } from '../../dashboard/input/command-runner.ts';
-import type { Controls } from '../../dashboard/state/dashboard-state.ts';
-import type { Timeline } from '../../dashboard/state/timeline.ts';
-import { getErrorMessage } from '../../lib/errors.ts';
-import { type Action, resolveLeader } from '../../script/action.ts';
-import { parseCommand } from '../../script/commands.ts';
-import { checkPauseChange } from '../../script/stepping.ts';
+import type { Action } from '../../script/action.ts';
+import type { Condition } from '../../script/conditions.ts';
+import { checkCanTimeOut } from '../../script/stepping.ts';
 import { LOAD_KEYS } from '../../script/workload.ts';
 import { type Language, spell } from '../languages.ts';
-import type { Stage } from '../protocol.ts';
-import { checkIsObservable } from './breakpoints.ts';
-import type { LiveCluster } from './cluster.ts';
-import { type Move, MoveRecorder } from './moves.ts';
-import type { Control, ControlResult, LiveNodeView } from './protocol.ts';
+import type { NodeEvent, Stage } from '../protocol.ts';
+import { type Breakpoints, checkIsObservable } from './breakpoints.ts';
+import { forceTimeout } from './forced-timeout.ts';
+import type { HealthWatch } from './health-watch.ts';
+import { findLeader, type LiveNode } from './live-node.ts';
+import { getSender } from './mailbox.ts';
+import type { Move } from './moves.ts';
+import type { NodeAction } from './protocol.ts';
+import type { StepChecker } from './step-checker.ts';
+import type { StepperParts } from './stepper.ts';
 
-/** A leader may collect commands before it appends them, but hardly for this long. */
-const APPEND_MS_MAX = 2000;
-
-export const LAB_CONTROLS: Controls = {
-  unavailableKeys: ['m', 't'],
-  commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
-  commandNames: [
-    ...'crash restart freeze thaw isolate rejoin partition heal cut slow lossy'.split(' '),
-    ...'set get load snapshot pause step resume run timeout reload'.split(' '),
-  ],
-  commandHelp: [
-    ['reload', 'run your saved code'],
-    ...STORE_CONTROLS.commandHelp.filter(([syntax]) =>
-      /^(set|run|timeout|crash|partition|cut|slow|lossy) /.test(syntax),
-    ),
-    ['snapshot n1', 'needs stage 5'],
-    ['get x', 'needs stage 6'],
-  ],
-};
+interface CommandParts extends StepperParts {
+  readonly network: NetworkFaults;
+  readonly checker: StepChecker;
+  readonly breakpoints: Breakpoints;
+  readonly healthWatch: HealthWatch;
+  readonly optionalStages: readonly Stage[];
+  readonly language: Language | undefined;
+  /** Resolves when the threads have ended or started. */
+  act(action: NodeAction, nodes: readonly LiveNode[]): Promise<void>;
+  onCommand(): void;
+}
 
 export class LiveCommands {
-  readonly moves: MoveRecorder = new MoveRecorder();
-  readonly #cluster: LiveCluster;
-  readonly #timeline: Timeline;
-  readonly #language: Language | undefined;
-  #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
-  #writeCount = 0;
-  #appendTimer: NodeJS.Timeout | undefined;
-
-  constructor(cluster: LiveCluster, timeline: Timeline, language: Language | undefined) {
-    this.#cluster = cluster;
-    this.#timeline = timeline;
-    this.#language = language;
-  }
-
   /** The rate of the write load, in commands per second. */
-  get loadRate(): number {
-    return this.#load.rate;
+  loadRate = 0;
+  /** The time of the load's next write. A pause lets that time pass, and the write then follows its end. */
+  nextLoadMs = Infinity;
+  readonly #parts: CommandParts;
+  #writeCount = 0;
+
+  constructor(parts: CommandParts) {
+    this.#parts = parts;
   }
 
-  async run(command: string, onWait?: () => void): Promise<CommandOutcome> {
-    const parsed = parseCommand(command, {});
-    if (parsed.kind === 'error') return { failure: parsed.message };
-    return await this.make({ command, action: parsed.action }, onWait);
-  }
-
-  /** Makes a move, and records it if it changes the cluster. */
-  async make({ command, action: wantedAction, advancesMax }: Move, onWait?: () => void): Promise<CommandOutcome> {
-    try {
-      const action = resolveLeader(wantedAction, this.#cluster.view.leader);
-      const control = this.#toControl(action, advancesMax);
-      if (control === undefined) {
-        const response = this.#perform(action) ?? '';
-        // The load sends nothing in a pause.
-        if (action.kind !== 'workload') this.moves.add({ command, action });
-        return { action, response };
-      }
-
-      if (control.kind === 'runUntil') onWait?.();
-      if (control.kind === 'resume') this.moves.noteFreeRun();
-      const pendingResult = this.#cluster.control(control);
-      this.moves.add(
-        pendingResult.then(
-          (result) => completeMove({ command, action }, result),
-          () => undefined,
-        ),
-      );
-      const { text, isFailure } = await pendingResult;
-      if (isFailure) throw new Error(text);
-      return { action, response: text };
-    } catch (error) {
-      return { failure: `${command} failed: ${getErrorMessage(error)}` };
-    }
-  }
-
-  close(): void {
-    clearTimeout(this.#appendTimer);
-    clearInterval(this.#load.timer);
-  }
-
-  /** Returns undefined unless the action concerns the cluster's time. */
-  #toControl(action: Action, advancesMax: number | undefined): Control | undefined {
+  /** Resolves with the response, which may be empty. It rejects before it has changed anything. */
+  async perform(action: Action, move: Move): Promise<string> {
+    const { nodes, network, scheduler, recorder, healthWatch } = this.#parts;
     const { kind } = action;
-    const { pause } = this.#cluster;
-    if (kind === 'pause' || kind === 'resume') {
-      checkPauseChange(kind, { isPaused: pause !== undefined, isStepping: pause === 'stepping' });
-      return { kind };
-    }
-    if (kind === 'step') return { kind, advancesMax };
-    if (kind === 'timeout') return { kind, node: this.#getNode(action.node).id };
-    if (kind !== 'runFor' || action.until === undefined) return undefined;
-
-    checkIsObservable(action.until);
-    for (const id of action.until.nodeIds) this.#getNode(id);
-    return { kind: 'runUntil', condition: action.until.text, limitMs: action.ms, advancesMax };
-  }
-
-  #perform(action: Action): string | void {
-    const { network, view } = this.#cluster;
-    const { kind } = action;
-    if (kind === 'crash' || kind === 'restart' || kind === 'freeze' || kind === 'thaw') {
-      const { id, status } = this.#getNode(action.node);
-      if (status === 'crashed' && kind !== 'restart') throw new Error(`n${id} is down. Restart it with r`);
-      if (kind === 'thaw' && status !== 'frozen') throw new Error(`n${id} is not frozen`);
-      return this.#cluster.act(kind, id);
-    }
-    if (kind === 'crashAll') return this.#actOnAll('crash');
-    if (kind === 'restartAll') return this.#actOnAll('restart');
-
-    if (kind === 'isolate' || kind === 'rejoin') return network[kind](this.#getNode(action.node).id);
-    if (kind === 'partition') return network.partition(action.groups);
-    if (kind === 'link') return network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
-    if (kind === 'heal') return network.heal();
-    if (kind === 'workload') return this.#setLoad(action.isOn ? (action.rate ?? 20) : 0);
+    if (kind === 'request') return await this.#request(action);
     if (kind === 'change' && action.change.kind === 'snapshot') {
-      return this.#offerSnapshot(this.#getNode(action.change.node));
+      return await this.#offerSnapshot(this.#getNode(action.change.node));
     }
-    if (kind !== 'request' || (action.request.kind !== 'set' && action.request.kind !== 'get')) {
-      throw new Error('the lab has no such command. Press ? for a list');
+    if (kind === 'timeout') {
+      const node = this.#getNode(action.node);
+      // A student's leader may well have an election timer, so its role is no reason to refuse.
+      checkCanTimeOut(node.id, node.status, undefined);
+      if (node.mailbox.timers.size === 0) throw new Error(`n${node.id} has no running timer`);
+      healthWatch.noteAction();
+      return await forceTimeout(node, scheduler, recorder);
     }
 
-    if (action.request.kind === 'get') this.#requireStage(6, 'onRead');
-    const node = view.nodes[(action.via ?? view.leader) - 1];
-    if (node?.role !== 'leader' || node.status === 'crashed') {
-      throw new Error(
-        `only a leader takes commands, and ${node === undefined ? 'there is none' : `n${node.id} is not one`}`,
-      );
-    }
-    if (action.request.kind === 'set') {
-      this.#submit(`${action.request.key}=${action.request.value}`, node, 'command');
+    if (kind === 'crash' || kind === 'restart' || kind === 'freeze' || kind === 'thaw') {
+      const node = this.#getNode(action.node);
+      const isDown = node.status === 'crashed';
+      if (isDown && kind !== 'restart') throw new Error(`n${node.id} is down. Restart it with r`);
+      if (!isDown && move.wasDown === true) throw new Error(`n${node.id} is not down`);
+      if (kind === 'thaw' && node.status !== 'frozen') throw new Error(`n${node.id} is not frozen`);
+      move.wasDown ??= isDown;
+      await this.#parts.act(kind, [node]);
+    } else if (kind === 'crashAll' || kind === 'restartAll') {
+      const isRestart = kind === 'restartAll';
+      const targets = nodes.filter(({ status }) => (status === 'crashed') === isRestart);
+      if (targets.length === 0) throw new Error(isRestart ? 'no node is down' : 'every node is down');
+      await this.#parts.act(isRestart ? 'restart' : 'crash', targets);
+    } else if (kind === 'isolate' || kind === 'rejoin') {
+      network[kind](this.#getNode(action.node).id);
+    } else if (kind === 'partition') {
+      network.partition(action.groups);
+    } else if (kind === 'link') {
+      network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
+    } else if (kind === 'heal') {
+      network.heal();
+    } else if (kind === 'workload') {
+      this.loadRate = action.isOn ? (action.rate ?? 20) : 0;
+      this.nextLoadMs = scheduler.nowMs + 1000 / this.loadRate;
     } else {
-      this.#cluster.read(action.request.key, node.id);
+      throw createUnknownCommandError();
+    }
+    return '';
+  }
+
+  checkCondition(condition: Condition): void {
+    checkIsObservable(condition);
+    for (const id of condition.nodeIds) this.#getNode(id);
+  }
+
+  /** Adds the write that is due to the leader's mailbox. It is left out if no leader can keep up with it. */
+  writeLoad(): void {
+    const { nodes, network, scheduler, healthWatch } = this.#parts;
+    this.nextLoadMs = scheduler.nowMs + 1000 / this.loadRate;
+    const leader = nodes[findLeader(nodes) - 1];
+    if (leader === undefined || healthWatch.isOverloaded(leader, network.faultyLinks, scheduler.nowMs)) return;
+    this.#add(leader, { kind: 'command', command: `${LOAD_KEYS[this.#writeCount % 3]}=${++this.#writeCount}` });
+  }
+
+  async #request({ request, via }: Action<'request'>): Promise<string> {
+    const { nodes, checker, breakpoints } = this.#parts;
+    if (request.kind !== 'set' && request.kind !== 'get') throw createUnknownCommandError();
+    if (request.kind === 'get') this.#requireStage(6, 'onRead');
+    const node = nodes[(via ?? findLeader(nodes)) - 1];
+    if (node?.state.role !== 'leader' || node.status === 'crashed') {
+      const reason = node === undefined ? 'there is none' : `n${node.id} is not one`;
+      throw new Error(`only a leader takes commands, and ${reason}`);
+    }
+
+    if (request.kind === 'get') {
+      await this.#submit(node, checker.beginRead(request.key));
+    } else {
+      const command = `${request.key}=${request.value}`;
+      breakpoints.addWrite(command);
+      await this.#submit(node, { kind: 'command', command });
     }
     return `sent to n${node.id}`;
   }
 
-  #submit(command: string, node: LiveNodeView, kind: 'command' | 'load'): void {
-    const { atMs } = this.#cluster.view;
-    this.#cluster.submit(command, node.id, kind);
-    this.#appendTimer ??= setTimeout(() => this.#warnOfEmptyLog(node, atMs), APPEND_MS_MAX);
-  }
-
-  #offerSnapshot({ id, status, appliedCount }: LiveNodeView): string {
+  async #offerSnapshot(node: LiveNode): Promise<string> {
+    const { checker } = this.#parts;
     this.#requireStage(5, 'onSnapshot');
-    if (status === 'crashed') throw new Error(`n${id} is down. Restart it with r`);
-    if (appliedCount === 0) throw new Error(`n${id} has applied nothing yet. Press w to send commands`);
-    if (this.#cluster.view.violation !== undefined) throw new Error('after a violation, no state is known to be right');
-    this.#cluster.offerSnapshot(id);
-    return `offered to n${id}`;
+    if (node.status === 'crashed') throw new Error(`n${node.id} is down. Restart it with r`);
+    if (node.appliedCount === 0) throw new Error(`n${node.id} has applied nothing yet. Press w to send commands`);
+    if (checker.violation !== undefined) throw new Error('after a violation, no state is known to be right');
+    await this.#submit(node, checker.offerSnapshot(node));
+    return `offered to n${node.id}`;
   }
 
-  #requireStage(stage: Stage, method: string): void {
-    if (this.#cluster.view.optionalStages.includes(stage)) return;
-    throw new Error(`your node has no method ${spell(method, this.#language)} (stage ${stage})`);
-  }
-
-  /** Crashes all nodes that are up, or restarts all that are down. */
-  #actOnAll(action: 'crash' | 'restart'): void {
-    const isRestart = action === 'restart';
-    const nodes = this.#cluster.view.nodes.filter(({ status }) => (status === 'crashed') === isRestart);
-    if (nodes.length === 0) throw new Error(isRestart ? 'no node is down' : 'every node is down');
-    for (const { id } of nodes) this.#cluster.act(action, id);
-  }
-
-  /**
-   * A node that has only passed stage 1 ignores commands. The warning is given once, and never about a node that has
-   * moved on, or that a pause has left no time.
-   */
-  #warnOfEmptyLog({ id, threadId, currentTerm }: LiveNodeView, sentAtMs: number): void {
-    const now = this.#getNode(id);
-    const { atMs } = this.#cluster.view;
-    const text = 'got a command, but its log is still empty (stage 2)';
-    const isUndisturbed = now.status === 'running' && now.threadId === threadId && now.currentTerm === currentTerm;
-    if (isUndisturbed && now.lastIndex === 0 && atMs - sentAtMs > APPEND_MS_MAX / 2) {
-      this.#timeline.addEvent({ node: id, text, tone: 'warning', atMs });
-    } else {
-      this.#appendTimer = undefined;
+  /** A running node handles a request at once, after any earlier ones. In a pause, its messages wait for a step. */
+  async #submit(node: LiveNode, event: NodeEvent): Promise<void> {
+    const { scheduler, recorder } = this.#parts;
+    const { mailbox } = node;
+    this.#add(node, event);
+    if (mailbox.status === 'running' && !recorder.isInRun) recorder.beginEpoch();
+    for (const task of mailbox.inbox.filter((each) => getSender(each) === 0)) {
+      if (mailbox.status === 'running') await scheduler.handle(task);
     }
   }
 
-  #setLoad(rate: number): void {
-    clearInterval(this.#load.timer);
-    const write = (): void => {
-      const { view, pause } = this.#cluster;
-      const leader = view.nodes[view.leader - 1];
-      if (leader === undefined || pause !== undefined) return;
-      this.#submit(`${LOAD_KEYS[this.#writeCount % 3]}=${++this.#writeCount}`, leader, 'load');
-    };
-    this.#load = rate === 0 ? { rate } : { rate, timer: setInterval(write, 1000 / rate) };
+  #add({ id, mailbox }: LiveNode, event: NodeEvent): void {
+    const { nowMs } = this.#parts.scheduler;
+    if (event.kind === 'command') this.#parts.onCommand();
+    mailbox.add({ node: id, event, createdAtMs: nowMs, dueMs: nowMs });
   }
 
-  #getNode(id: number): LiveNodeView {
-    const node = this.#cluster.view.nodes[id - 1];
+  #requireStage(stage: Stage, method: string): void {
+    if (this.#parts.optionalStages.includes(stage)) return;
+    throw new Error(`your node has no method ${spell(method, this.#parts.language)} (stage ${stage})`);
+  }
+
+  #getNode(id: number): LiveNode {
+    const node = this.#parts.nodes[id - 1];
     if (node === undefined) throw createUnknownNodeError(id);
     return node;
   }
 }
 
-/** Adds what a repetition must know about a control. Returns undefined if the control has changed nothing. */
-function completeMove(move: Move, { isFailure, progress }: ControlResult): Move | undefined {
-  if (move.action.kind === 'timeout') return isFailure ? undefined : move;
-  if (progress.advanceCount === 0) return undefined;
-  const advancesMax = progress.isCutShort ? progress.advanceCount : Infinity;
-  return { ...move, advancesMax, hasFailed: isFailure, isDisturbed: progress.isDisturbed === true };
+function createUnknownCommandError(): Error {
+  return new Error('the lab has no such command. Press ? for a list');
 }

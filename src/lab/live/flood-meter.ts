@@ -1,14 +1,14 @@
 /**
- * Tells when a node floods the network. A slow machine holds a flood below any fixed rate, because its events wait for
- * each other. So a step that goes round in a circle counts as often as it would have come round without that wait.
+ * Tells when a node floods the network. A flood slows the clock down, so a student would wait long for its end. The
+ * answers to a message that goes round in a circle therefore count several times.
  */
 
 import { getSender, type Step, type Task } from './mailbox.ts';
 
 /** A node may send at this rate for ever, and exceed the rate by a burst. */
 export const SENDS_MAX = { perMs: 2, burst: 10_000 } as const;
-/** A suspended machine, or a node that thaws, must not look like a flood. */
-const SLOWDOWN_MAX = 100;
+/** With this weight, a leader may still answer each reply of four followers with the next request, for ever. */
+const CIRCULAR_WEIGHT = 4;
 /** A correct node may send a request again, but hardly this often in a row without the help of a timer. */
 const ECHOES_MAX = 4;
 /** A node may invent ever new types of messages. */
@@ -22,11 +22,11 @@ export interface Tally {
   readonly count: number;
 }
 
-/** How a task came about, in a series of events each of which has caused the next. */
+/** How a message came about, in a series of messages each of which has caused the next. */
 interface Chain {
   /** The number of messages in the series. */
   readonly length: number;
-  /** The message that the task's node has last sent in the series. */
+  /** The message that its receiver has last sent in the series. */
   readonly ownJson: string | undefined;
   /** For how many steps in a row the nodes have only sent the same again. */
   readonly echoCount: number;
@@ -51,18 +51,13 @@ export class FloodMeter {
     const sentJson = getJson(messages[0]);
     const chain = this.#chains.get(task) ?? { length: 0, ownJson: undefined, echoCount: 0 };
     const echoCount = sentJson === chain.ownJson ? chain.echoCount + 1 : 0;
-    for (const next of tasks) {
-      if (event.kind === 'message' && next.event.kind === 'message') {
-        this.#chains.set(next, { length: chain.length + 1, ownJson: event.json, echoCount });
-      } else if (event.kind === 'timer' && next.event.kind === 'timer' && next.event.name === event.name) {
-        this.#chains.set(next, { length: 0, ownJson: sentJson, echoCount });
-      }
+    if (event.kind === 'message') {
+      for (const next of messages) this.#chains.set(next, { length: chain.length + 1, ownJson: event.json, echoCount });
     }
 
     // A leader may go back through its log entry by entry, and forward again, with two messages for each.
     const isCircular = echoCount > ECHOES_MAX || chain.length > 4 * (entryCount + ECHOES_MAX);
-    const slowdown = (atMs - task.createdAtMs) / Math.max(1, task.dueMs - task.createdAtMs);
-    const count = messages.length * (isCircular ? Math.min(Math.max(1, slowdown), SLOWDOWN_MAX) : 1);
+    const count = messages.length * (isCircular ? CIRCULAR_WEIGHT : 1);
     const oldUntilMs = this.#sentUntilMs.get(node) ?? 0;
     if (oldUntilMs <= atMs) this.#tallies.delete(node);
     this.#tally(node, event.kind === 'message' ? [...messages, task] : messages);

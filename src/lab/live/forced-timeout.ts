@@ -3,6 +3,7 @@
  * counts ticks. So the node's own time passes, as in the search, and its timers fire in their order.
  */
 
+import { at } from '../../lib/assert.ts';
 import { TICKS_MAX } from '../search/simulation.ts';
 import type { LiveNode } from './live-node.ts';
 import type { Step } from './mailbox.ts';
@@ -10,21 +11,13 @@ import type { Scheduler } from './scheduler.ts';
 import type { StepRecorder } from './step-recorder.ts';
 import { formatName } from './step-text.ts';
 
-/** Returns a text that says which timer has fired, and whether an election has begun. */
+/** Returns a text that says which timer has fired, and whether an election has begun. The node must have a timer. */
 export async function forceTimeout(node: LiveNode, scheduler: Scheduler, recorder: StepRecorder): Promise<string> {
-  const { id, mailbox } = node;
-  if (mailbox.timers.size === 0) throw new Error(`n${id} has no running timer`);
-
-  // At full speed, a heartbeat between two ticks would make the node begin its count again.
-  mailbox.isReserved = true;
-  await mailbox.waitForStep();
+  const { id } = node;
   recorder.addAction(id, 'is forced to time out');
   const steps = await fireTimers(node, scheduler);
-  mailbox.isReserved = false;
-  scheduler.pump();
 
-  const last = steps.at(-1);
-  if (last === undefined) throw new Error(`n${id} has no running timer`);
+  const last = at(steps, steps.length - 1);
   const name = getTimerName(last);
   const count = steps.filter((step) => getTimerName(step) === name).length;
   const result = node.status === 'crashed' ? `n${id} is down` : describeResult(id, last);
@@ -36,7 +29,7 @@ async function fireTimers({ mailbox, state }: LiveNode, scheduler: Scheduler): P
   const isLeader = state.role === 'leader';
   const leaderTimers = [...mailbox.timers].toSorted(([, a], [, b]) => a.dueMs - b.dueMs).map(([name]) => name);
   const steps: Step[] = [];
-  while (steps.length < TICKS_MAX && mailbox.status === 'running' && mailbox.current === undefined) {
+  while (steps.length < TICKS_MAX && mailbox.status === 'running') {
     const name = leaderTimers[steps.length];
     const leaderTimer = name === undefined ? undefined : mailbox.timers.get(name);
     const timer = isLeader ? leaderTimer : mailbox.findNextTimer();
@@ -44,9 +37,8 @@ async function fireTimers({ mailbox, state }: LiveNode, scheduler: Scheduler): P
     const skippedMs = Math.max(0, timer.dueMs - scheduler.nowMs);
     for (const each of mailbox.timers.values()) each.dueMs -= skippedMs;
     timer.isForced = true;
-    scheduler.dispatch(timer);
 
-    const step = await mailbox.waitForStep();
+    const step = await scheduler.handle(timer);
     if (step === undefined) break;
     steps.push(step);
     const { before, after } = step;

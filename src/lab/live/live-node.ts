@@ -19,10 +19,6 @@ export class LiveNode {
   /** The exception that has ended the node's thread. A restart clears it. */
   exception: CodeError | undefined;
   threadId: number | undefined;
-  /**
-   * The actions on a node run one after the other, because a restart has to wait for the end of the previous thread.
-   */
-  lastAction: Promise<void> = Promise.resolve();
   /** Whether the present thread has run the constructor. */
   hasStarted = false;
   stepCount = 0;
@@ -62,7 +58,7 @@ export class LiveNode {
   }
 
   /** @param pausedAtMs the cluster's time, if it stands still */
-  toView(pausedAtMs: number | undefined): LiveNodeView {
+  toView(pausedAtMs: number | undefined): Omit<LiveNodeView, 'isIsolated' | 'group'> {
     const { id, status, values, appliedCount } = this;
     const { log, ...fields } = this.state;
     const threadId = status === 'crashed' ? undefined : this.threadId;

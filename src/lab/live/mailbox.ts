@@ -37,6 +37,8 @@ export interface Step {
   readonly memoryBefore: Memory;
   readonly memoryAfter: Memory;
   readonly effects: readonly Effect[];
+  /** After an exception, the fields that the lab checks cannot be read, and `after` is only a copy of `before`. */
+  readonly hasThrown?: boolean;
 }
 
 export class Mailbox {
@@ -46,8 +48,6 @@ export class Mailbox {
   inbox: Task[] = [];
   /** The event that the node's thread is handling. It gets the next one only after it has reported this one. */
   current: Task | undefined;
-  /** While the node's timers are being forced, the scheduler gives it no events. */
-  isReserved = false;
   /** The key is the sender, where 0 is the client. */
   readonly #queuedKib = new Map<number, number>();
   #finished: PromiseWithResolvers<Step | undefined> | undefined;
@@ -75,12 +75,12 @@ export class Mailbox {
 
   /**
    * Finds the event that the node gets next, or returns undefined if it can take none now. A timer that is due goes
-   * first, so that a long inbox does not delay heartbeats.
+   * first, so that the long inbox of a node that thaws does not delay its heartbeats.
    *
    * @param isHeld says whether a message must wait, and with it those behind it
    */
   findNext(nowMs: number, isHeld?: (task: Task) => boolean): Task | undefined {
-    if (this.status !== 'running' || this.current !== undefined || this.isReserved) return undefined;
+    if (this.status !== 'running') return undefined;
     const timer = this.findNextTimer();
     const [first] = this.inbox;
     if (first === undefined || isHeld?.(first) === true) return timer;

@@ -7,13 +7,15 @@ import type { MonitorConfig, MonitorInput, MonitorOutput } from './protocol.ts';
 import { ThreadPool } from './thread-pool.ts';
 
 const TICK_MS = 100;
+/** While the parent is suspended, no more outputs than this are queued for it. */
+const UNSENT_OUTPUTS_MAX = 64;
 
 export class MonitorProcess {
   readonly #config: MonitorConfig;
   readonly #threads: ThreadPool;
   #monitor: Monitor | undefined;
   #failure: CodeError | undefined;
-  #isSending = false;
+  #unsentCount = 0;
   #hasPublished = false;
 
   constructor(config: MonitorConfig) {
@@ -26,11 +28,11 @@ export class MonitorProcess {
     await this.#threads.load((report) => {
       const monitor = new Monitor({ ...this.#config, ...report }, this.#threads, {
         onFailure: (error) => this.#fail(error),
-        onResult: () => this.#publishIfReady(),
+        onNews: () => this.#publishIfReady(),
       });
       this.#monitor = monitor;
       // Node.js has queued the inputs that arrived before this moment.
-      process.on('message', (input: MonitorInput) => monitor.receive(input));
+      process.on('message', (input: MonitorInput) => void monitor.receive(input));
     });
   }
 
@@ -51,18 +53,17 @@ export class MonitorProcess {
   }
 
   #publishIfReady(): void {
-    // While the parent is suspended, no further views are queued for it.
-    if (!this.#isSending && this.#monitor?.haveAllStarted === true) this.#publish();
+    if (this.#unsentCount < UNSENT_OUTPUTS_MAX && this.#monitor?.haveAllStarted === true) this.#publish();
   }
 
   #publish(): void {
     const textByPath = this.#hasPublished ? undefined : this.#threads.textByPath;
     const output: MonitorOutput = { update: this.#monitor?.takeUpdate(), textByPath, failure: this.#failure };
     this.#hasPublished = true;
-    this.#isSending = true;
+    this.#unsentCount += 1;
     // After a failure, the process ends without waiting for the parent, which may be suspended.
     process.send?.(output, undefined, undefined, () => {
-      this.#isSending = false;
+      this.#unsentCount -= 1;
       if (output.failure !== undefined) process.kill(process.pid, 'SIGKILL');
     });
   }

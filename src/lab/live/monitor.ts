@@ -1,9 +1,11 @@
 /**
  * Hands each step that a thread reports to the checker, to the router, which sets its timers and sends its messages,
- * and to the recorder. It also executes the user's faults and requests.
+ * and to the recorder. It also starts and ends the threads, and answers the controls of its parent.
  */
 
 import { NODE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
+import { NetworkFaults } from '../../cluster/network-faults.ts';
+import type { EventLine } from '../../dashboard/state/dashboard-state.ts';
 import type { AlarmKind } from '../../dashboard/state/message-log.ts';
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -12,6 +14,7 @@ import { blameSnapshotIndex, explainRecursion } from '../load/code-error.ts';
 import type { CodeError, NodeEvent, Stage } from '../protocol.ts';
 import { seemsSnapshot } from '../search/trace.ts';
 import { Breakpoints } from './breakpoints.ts';
+import { LiveCommands } from './commands.ts';
 import type { Tally } from './flood-meter.ts';
 import { HealthWatch } from './health-watch.ts';
 import { findLeader, LiveNode } from './live-node.ts';
@@ -21,8 +24,6 @@ import type { StepReport } from './node-runner.ts';
 import type {
   Control,
   ControlResult,
-  Inspection,
-  LiveEvent,
   LiveView,
   MonitorConfig,
   MonitorInput,
@@ -31,15 +32,19 @@ import type {
 } from './protocol.ts';
 import { Router } from './router.ts';
 import { Scheduler } from './scheduler.ts';
+import { Sequencer } from './sequencer.ts';
 import { StepChecker } from './step-checker.ts';
 import { type Alarm, StepRecorder } from './step-recorder.ts';
 import { describeException, describePlace, explainFlood, FLOOD_TEXT } from './step-text.ts';
-import { Stepper } from './stepper.ts';
 import type { LoadReport } from './thread.ts';
 import { isOfLoad } from './traffic.ts';
 
 /** Further events of a tick are left out, except for an alarm. Printed lines may use only half of this number. */
 const EVENTS_PER_TICK_MAX = 100;
+/** The parent counts writes and events by its views, so a run at full speed has one this often, in its own time. */
+const VIEW_GAP_MS_MAX = 250;
+
+const STATUS_AFTER = { crash: 'crashed', restart: 'crashed', freeze: 'frozen', thaw: 'running' } as const;
 
 /** Runs the student's nodes, each of which reports one step for its start, and one for each event. */
 export interface Threads {
@@ -53,8 +58,8 @@ export interface Threads {
 }
 
 interface MonitorListener {
-  /** Called when the user waits for the next output. */
-  onResult(): void;
+  /** Called for each result, and for each change of a fault, a role or a term, by which the parent times outcomes. */
+  onNews(): void;
   onFailure(error: CodeError): void;
 }
 
@@ -70,28 +75,26 @@ export class Monitor {
   readonly #recorder: StepRecorder;
   readonly #breakpoints: Breakpoints;
   readonly #healthWatch: HealthWatch;
-  readonly #stepper: Stepper;
+  readonly #network: NetworkFaults;
+  readonly #commands: LiveCommands;
+  readonly #sequencer: Sequencer;
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
   readonly #optionalStages: readonly Stage[];
-  #hasFaultyLinks = false;
+  #hasWarnedOfEmptyLog = false;
+  #lastViewMs = 0;
   #exception: CodeError | undefined;
   #flood: CodeError | undefined;
   /** The nodes that have thrown, in the order of their latest exceptions. */
   #thrownNodes: readonly LiveNode[] = [];
   #alarmCount = 0;
   #inspectedId = 0;
-  readonly #events: LiveEvent[] = [];
+  readonly #events: EventLine[] = [];
   readonly #results: ControlResult[] = [];
-  /**
-   * Finishes the steps that were under way at an alarm. They wait until the user goes on, or the logs on the screen
-   * would contradict its text. It is undefined at all other times.
-   */
-  #heldSteps: (() => void)[] | undefined;
 
   /** Starts the nodes. */
   constructor(
-    { path, pauseMode, nodeIds, seed, optionalStages, routine }: MonitorConfig & Omit<LoadReport, 'snapshot'>,
+    { path, pauseMode, nodeIds, seed, isHeld, optionalStages, routine }: MonitorConfig & Omit<LoadReport, 'snapshot'>,
     threads: Threads,
     listener: MonitorListener,
   ) {
@@ -104,105 +107,85 @@ export class Monitor {
     const language = findLanguage(path);
     this.#nodes = nodes;
     this.#language = language;
-    this.#breakpoints = new Breakpoints(nodes);
-    this.#healthWatch = new HealthWatch(nodes);
     const mailboxes = nodes.map(({ mailbox }) => mailbox);
-    const scheduler = new Scheduler(mailboxes, (task) => this.#deliver(task), pauseMode === 'atStart');
-    this.#scheduler = scheduler;
+    const scheduler = (this.#scheduler = new Scheduler(mailboxes, (task) => this.#deliver(task)));
+    const recorder = (this.#recorder = new StepRecorder(nodes, scheduler, language, routine));
+    const checker = (this.#checker = new StepChecker(nodes, language, (...event) => this.#log(...event)));
+    const breakpoints = (this.#breakpoints = new Breakpoints(nodes));
+    const healthWatch = (this.#healthWatch = new HealthWatch(nodes));
     this.#router = new Router(mailboxes, seed);
-    this.#checker = new StepChecker(nodes, language, (node, text, tone) => this.#log(node, text, tone));
-    this.#recorder = new StepRecorder(nodes, scheduler, language, routine);
-    this.#stepper = new Stepper({ nodes, scheduler, recorder: this.#recorder, breakpoints: this.#breakpoints });
+    const network = (this.#network = new NetworkFaults((node, _, text) => {
+      this.#addAction(node, text);
+      this.#router.setLinks(this.#network.faultyLinks);
+    }));
+    for (const id of nodeIds) network.add(id);
+
+    const parts = { nodes, scheduler, recorder, checker, breakpoints, healthWatch, network, optionalStages, language };
+    const commands = (this.#commands = new LiveCommands({
+      ...parts,
+      act: (action, targets) => this.#act(action, targets),
+      onCommand: () => this.#countEntry(),
+    }));
+    const canRest = (quietSinceMs: number): boolean =>
+      this.#pausesAtAlarm &&
+      commands.loadRate === 0 &&
+      healthWatch.isSettled(network.faultyLinks, quietSinceMs, scheduler.nowMs);
     for (const node of nodes) this.#start(node);
+    this.#sequencer = new Sequencer({ ...parts, commands, canRest }, pauseMode === 'atStart', isHeld);
   }
 
   get haveAllStarted(): boolean {
     return this.#nodes.every(({ stepCount }) => stepCount > 0);
   }
 
-  receive(input: MonitorInput): void {
-    if (input.kind === 'control') return void this.#control(input.id, input.control);
-    if (input.kind !== 'load') {
-      this.#releaseHeldSteps();
-      this.#stepper.noteMove();
-    }
-    if (input.kind === 'links') {
-      this.#recorder.addAction(input.node, input.text);
-      this.#healthWatch.forgetElections();
-      this.#hasFaultyLinks = input.faultyLinks.length > 0;
-      return this.#router.setLinks(input.faultyLinks);
-    }
-
-    const node = at(this.#nodes, input.node - 1);
-    switch (input.kind) {
-      case 'act':
-        node.lastAction = node.lastAction.then(() => this.#act(input.action, node));
-        return;
-      case 'load':
-      case 'command':
-        if (input.kind === 'load' && !this.#takesLoad(node)) return;
-        if (input.kind === 'command') this.#breakpoints.addWrite(input.command);
-        this.#countEntry();
-        return this.#submit(node, { kind: 'command', command: input.command });
-      case 'snapshot':
-        return this.#submit(node, this.#checker.offerSnapshot(node));
-      case 'read':
-        return this.#submit(node, this.#checker.beginRead(input.key));
-      default:
-        return unreachable(input);
-    }
-  }
-
-  #takesLoad({ id }: LiveNode): boolean {
-    return !this.#scheduler.isPaused && !this.#healthWatch.isOverloaded(id, this.#scheduler.nowMs);
-  }
-
-  #releaseHeldSteps(): void {
-    const heldSteps = this.#heldSteps ?? [];
-    this.#heldSteps = undefined;
-    for (const finish of heldSteps) finish();
-  }
-
-  async #control(id: number, control: Control | Inspection): Promise<void> {
-    if (control.kind === 'inspect') this.#inspectedId = control.node;
-    else this.#releaseHeldSteps();
-    if (control.kind === 'timeout') this.#healthWatch.forgetElections();
-    const progress = { advanceCount: 0, isCutShort: false };
+  async receive({ id, control }: MonitorInput): Promise<void> {
     try {
-      const text = control.kind === 'inspect' ? '' : await this.#stepper.control(control, progress);
-      this.#results.push({ id, text, isFailure: false, progress });
+      this.#results.push({ id, text: '', isFailure: false, ...(await this.#control(control)) });
     } catch (error) {
-      this.#results.push({ id, text: getErrorMessage(error), isFailure: true, progress });
+      this.#results.push({ id, text: getErrorMessage(error), isFailure: true });
     }
-    this.#listener.onResult();
+    this.#listener.onNews();
   }
 
-  #submit(node: LiveNode, event: NodeEvent | undefined): void {
-    if (event === undefined) return;
-    const { nowMs, isPaused } = this.#scheduler;
-    const task = { node: node.id, event, createdAtMs: nowMs, dueMs: nowMs };
-    node.mailbox.add(task);
-    if (isPaused) void this.#stepper.handleRequest(task).then(() => this.#listener.onResult());
-    else this.#scheduler.pump();
+  async #control(control: Control): Promise<Partial<ControlResult> | void> {
+    switch (control.kind) {
+      case 'make':
+        return { text: await this.#sequencer.make(control.move) };
+      case 'hold':
+        return { recording: await this.#sequencer.hold() };
+      case 'settle':
+      case 'release':
+        return await this.#sequencer[control.kind]();
+      case 'advance':
+        return await this.#sequencer.advance(control.span);
+      case 'inspect':
+        return void (this.#inspectedId = control.node);
+      default:
+        return unreachable(control);
+    }
   }
 
-  async #act(action: NodeAction, node: LiveNode): Promise<void> {
-    if (node.threadId === undefined && action !== 'restart') return;
-    this.#log(node.id, NODE_ACTION_TEXTS[action], 'action');
-    this.#recorder.addAction(node.id, NODE_ACTION_TEXTS[action]);
-    this.#healthWatch.forgetElections();
-    if (action === 'freeze' || action === 'thaw') {
-      node.mailbox.status = action === 'freeze' ? 'frozen' : 'running';
-      return this.#scheduler.pump();
-    }
+  #addAction(node: number, text: string): void {
+    this.#log(node, text, 'action');
+    this.#recorder.addAction(node, text);
+    this.#healthWatch.noteAction();
+    this.#listener.onNews();
+  }
 
-    node.mailbox.status = 'crashed';
-    await this.#threads.stop(node.id);
-    // The crash must not overtake a report that is held.
-    this.#releaseHeldSteps();
-    this.#takeDown(node);
-    for (const { mailbox } of this.#nodes) mailbox.dropMessagesFrom(node.id);
-    if (action === 'restart') this.#start(node);
+  async #act(action: NodeAction, nodes: readonly LiveNode[]): Promise<void> {
+    for (const { id, mailbox } of nodes) {
+      mailbox.status = STATUS_AFTER[action];
+      this.#addAction(id, NODE_ACTION_TEXTS[action]);
+    }
+    if (action === 'freeze' || action === 'thaw') return;
+
+    await Promise.all(nodes.map(({ id }) => this.#threads.stop(id)));
+    for (const node of nodes) {
+      this.#takeDown(node);
+      for (const { mailbox } of this.#nodes) mailbox.dropMessagesFrom(node.id);
+      if (action === 'restart') this.#start(node);
+    }
+    await this.#scheduler.settle();
   }
 
   #takeDown(node: LiveNode): void {
@@ -226,20 +209,10 @@ export class Monitor {
   }
 
   #takeReport(node: LiveNode, report: StepReport): void {
-    // Threads that start together report in any order. A pause takes them by their ids, so that it can be repeated.
-    const task = node.mailbox.current;
-    const isOrdered = this.#scheduler.isPaused && isStarting(node);
-    const earlierNode = isOrdered ? this.#nodes.slice(0, node.id - 1).find(isStarting) : undefined;
-    if (earlierNode !== undefined) {
-      void earlierNode.mailbox
-        .waitForStep()
-        .then(() => node.mailbox.current === task && this.#takeReport(node, report));
-      return;
-    }
-
-    // Nothing is shown before all nodes have started, so the user could never release a first step.
-    if (this.#heldSteps === undefined || node.stepCount === 0) this.#finishStep(node, report);
-    else this.#heldSteps.push(() => this.#finishStep(node, report));
+    // Threads that start together report in any order. They are taken by their ids, so that the run can be repeated.
+    const earlierNode = isStarting(node) ? this.#nodes.slice(0, node.id - 1).find(isStarting) : undefined;
+    if (earlierNode === undefined) this.#finishStep(node, report);
+    else void earlierNode.mailbox.waitForStep().then(() => this.#takeReport(node, report));
   }
 
   #countEntry(): void {
@@ -274,10 +247,11 @@ export class Monitor {
     node.memory = { fieldsJson, savedJson };
     const atMs = this.#scheduler.nowMs;
     const unchecked = { task, atMs, before, after: before, memoryBefore, memoryAfter: node.memory, effects };
-    if (error !== undefined) return this.#finishFailedStep(node, unchecked, error);
+    if (error !== undefined) return this.#finishFailedStep(node, { ...unchecked, hasThrown: true }, error);
 
     const oldViolation = this.#checker.violation;
-    this.#checker.check(node, task.event.kind === 'start', report);
+    const isStart = task.event.kind === 'start';
+    this.#checker.check(node, isStart, report);
     if (report.savedJson !== undefined) node.hadSnapshotAtWrite = node.state.snapshot !== undefined;
     node.hasStarted = true;
     node.stepCount += 1;
@@ -293,11 +267,16 @@ export class Monitor {
     if (violation !== undefined) alarm = { kind: 'violation', lines: [`violates "${violation.property}"`] };
     this.#recorder.addStep(step, tasks, alarm);
     this.#breakpoints.observe(step);
-    this.#healthWatch.observe(step, this.#hasFaultyLinks);
+    this.#healthWatch.observe(step, this.#network.faultyLinks.length > 0);
+    if (!this.#hasWarnedOfEmptyLog && this.#healthWatch.ignoresCommands(step)) {
+      this.#hasWarnedOfEmptyLog = true;
+      this.#log(node.id, 'got a command, but its log is still empty (stage 2)', 'warning');
+    }
     if (flood !== undefined) this.#reportFlood(node, flood);
     if (violation !== undefined) this.#raiseAlarm('violation');
     node.mailbox.finish(step);
-    this.#scheduler.pump();
+    const hasChanged = isStart || node.state.role !== before.role || node.state.currentTerm !== before.currentTerm;
+    if (hasChanged || atMs - this.#lastViewMs >= VIEW_GAP_MS_MAX) this.#listener.onNews();
   }
 
   #reportFlood({ id }: LiveNode, flood: readonly Tally[]): void {
@@ -324,6 +303,7 @@ export class Monitor {
     this.#takeDown(node);
     this.#recorder.addStep(step, [], { kind: 'exception', lines: [`throws ${message}`, ...place] });
     this.#raiseAlarm('exception');
+    this.#listener.onNews();
   }
 
   #concernsSnapshot(node: LiveNode, { event, type = '' }: Task): boolean {
@@ -334,24 +314,32 @@ export class Monitor {
 
   #raiseAlarm(kind: AlarmKind): void {
     this.#alarmCount += 1;
-    if (!this.#pausesAtAlarm) return;
-    if (!this.#scheduler.isPaused) this.#heldSteps = [];
-    this.#stepper.stopAt(kind);
+    if (this.#pausesAtAlarm) void this.#sequencer.stopAt(kind);
   }
 
-  #log(node: number, text: string, tone: LiveEvent['tone']): void {
+  #log(node: number, text: string, tone: EventLine['tone']): void {
     const hasRoom = this.#events.length < EVENTS_PER_TICK_MAX / (tone === 'muted' ? 2 : 1);
-    if (hasRoom || tone === 'bad') this.#events.push({ node, text, tone });
+    if (hasRoom || tone === 'bad') this.#events.push({ atMs: this.#scheduler.nowMs, node, text, tone });
   }
 
   /** Returns the present state, and all that has happened since the previous call. */
   takeUpdate(): MonitorUpdate {
     const { nowMs: atMs, isPaused } = this.#scheduler;
     const inspectedNode = this.#nodes[this.#inspectedId - 1];
+    const network = this.#network;
+    this.#lastViewMs = atMs;
     const view: LiveView = {
       atMs,
       isPaused,
-      nodes: this.#nodes.map((node) => node.toView(isPaused ? atMs : undefined)),
+      isResting: this.#sequencer.isResting,
+      lowSpeed: this.#sequencer.pacer.lowSpeed,
+      loadRate: this.#commands.loadRate,
+      faultyLinks: network.faultyLinks,
+      nodes: this.#nodes.map((node) => ({
+        ...node.toView(isPaused ? atMs : undefined),
+        isIsolated: network.isIsolated(node.id),
+        group: network.getGroupName(node.id),
+      })),
       leader: findLeader(this.#nodes),
       stepCount: this.#nodes.reduce((sum, { stepCount }) => sum + stepCount, 0),
       committedCount: this.#checker.committedCount,

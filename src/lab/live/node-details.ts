@@ -33,7 +33,10 @@ export function inspectNode(node: LiveNode, nowMs: number, language: Language | 
   return { id, state: status, threadId, reason, client: '', status: undefined, lists: [fieldRows, otherRows] };
 }
 
-/** The checked fields come first. Each has the node's own value, unless only a getter or a method can tell it. */
+/**
+ * The checked fields come first. Each has the node's own value, unless only a getter or a method can tell it. Those and
+ * the log are not read after an exception.
+ */
 function listAllFields(node: LiveNode, language: Language | undefined): readonly DetailRow[] {
   const { role, currentTerm, votedFor, commitIndex } = node.state;
   const checkedFields = {
@@ -43,9 +46,8 @@ function listAllFields(node: LiveNode, language: Language | undefined): readonly
     log: makePrintable(formatLog(node.state)),
     commitIndex,
   };
-  const rows = new Map<string, string | number>(
-    Object.entries(checkedFields).map(([name, value]) => [spell(name, language), value]),
-  );
+  const prefix = node.exception === undefined ? '' : 'before the event: ';
+  const rows = new Map(Object.entries(checkedFields).map(([name, value]) => [spell(name, language), prefix + value]));
   for (const [name, value] of listFields(node.memory.fieldsJson, node).slice(0, ROWS_MAX)) {
     if (name !== 'role' || value.startsWith('"')) rows.set(name, value);
   }

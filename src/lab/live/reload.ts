@@ -1,27 +1,41 @@
 /**
- * Implements `:reload`. The saved code gets a cluster of its own, which repeats the user's moves out of sight. It takes
- * the place of the old cluster only then, so that an error in the new code costs no scene.
+ * Implements `:reload` and `:reset`. The saved code gets a cluster of its own, which repeats the user's moves out of
+ * sight. It takes the place of the old cluster only then, so that an error in the new code costs no scene.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { DashboardSource, SourceOutcome } from '../../dashboard/source.ts';
 import type { Controls } from '../../dashboard/state/dashboard-state.ts';
 import type { Timeline } from '../../dashboard/state/timeline.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
 import type { CodeError } from '../protocol.ts';
-import { LAB_CONTROLS } from './commands.ts';
+import type { LiveCluster } from './cluster.ts';
 import { EditWatch } from './edit-watch.ts';
-import type { Move, Recording } from './moves.ts';
-import type { LiveSource } from './source.ts';
+import type { Recording, Span } from './moves.ts';
+import type { Control } from './protocol.ts';
+import { LAB_CONTROLS, type LiveSource } from './source.ts';
 
 /** Whether these moves can be made depends on the code. A fault that cannot be injected is there already. */
-const CODE_DEPENDENT_KINDS: ReadonlySet<string> = new Set(['request', 'change', 'timeout', 'runFor']);
+const CODE_DEPENDENT_KINDS: ReadonlySet<unknown> = new Set(['request', 'change', 'timeout', 'runFor']);
+/** A cluster may have run on for minutes while its code was edited, so only this much after the last move is repeated. */
+const TAIL_MS_MAX = 10_000;
+/** A reload that takes longer names `:reset`. */
+const SLOW_RELOAD_MS = 3000;
+const PAUSE: Control = { kind: 'make', move: { command: 'pause' } };
+
+/** The moves of a cluster, the code on which they were made, and the time at which their repetition ends. */
+interface Scenario extends Recording {
+  readonly textByPath: LiveCluster['textByPath'];
+  readonly endMs: number;
+}
 
 interface Reload {
   readonly next: LiveSource;
   readonly interruption: PromiseWithResolvers<void>;
   isInterrupted: boolean;
-  progressText: string;
+  /** This is undefined while the code is loading. */
+  progress?: { readonly scenario: Scenario; count: number };
 }
 
 /** How far a repetition has come. `reason` says why it has stopped, as in `at a violation`. */
@@ -36,21 +50,19 @@ export class ReloadableSource implements DashboardSource {
   readonly ended: Promise<void>;
   /** The source that the dashboard shows. */
   current: LiveSource;
-  readonly #startSource: () => LiveSource;
-  readonly #startsPaused: boolean;
+  readonly #startSource: (isHeld: boolean) => LiveSource;
   readonly #editWatch = new EditWatch();
   #reload: Reload | undefined;
   #lastReload: Promise<unknown> = Promise.resolve();
-  /** All moves of the last reload, and how many moves the present cluster had recorded at its end. */
-  #kept: { readonly moves: readonly Move[]; readonly recordedCount: number } | undefined;
+  /** The scenario of a reload that has stopped early, and how many moves the present cluster had recorded then. */
+  #kept: { readonly scenario: Scenario; readonly recordedCount: number | undefined } | undefined;
   /** The dashboard shows an alarm when their number rises, so those of earlier clusters still count. */
   #earlierAlarmCount = 0;
 
   /** @param startSource starts a cluster of the saved code, always with the same seed. The caller must call `stop()`. */
-  constructor(startSource: () => LiveSource, startsPaused: boolean) {
+  constructor(startSource: (isHeld: boolean) => LiveSource) {
     this.#startSource = startSource;
-    this.#startsPaused = startsPaused;
-    this.current = startSource();
+    this.current = startSource(false);
     this.ended = this.#waitForEnd();
   }
 
@@ -70,7 +82,7 @@ export class ReloadableSource implements DashboardSource {
       const hint = name && `${name} has changed. Type :reload to run the new code.`;
       return { ...state, summary: { ...summary, hint } };
     }
-    const hint = `${this.#reload.progressText} Space interrupts.`;
+    const hint = `${describeProgress(this.#reload)} Space interrupts.`;
     return { ...state, summary: { ...summary, hint, pause: summary.pause && 'stepping' } };
   }
 
@@ -87,25 +99,22 @@ export class ReloadableSource implements DashboardSource {
       return { action: { kind: command }, response: '' };
     }
     if (/^reload\s/.test(command)) return { failure: 'Type reload without a file: it starts the same one again' };
-    if (command !== 'reload') return await this.current.run(command, onWait);
+    if (command !== 'reload' && command !== 'reset') return await this.current.run(command, onWait);
 
     let next: LiveSource;
     try {
-      next = this.#startSource();
+      next = this.#startSource(true);
     } catch (error) {
       return reportError({ kind: 'lab', message: getErrorMessage(error) });
     }
-    const interruption = Promise.withResolvers<void>();
-    const reload = { next, interruption, isInterrupted: false, progressText: 'Loading your code…' };
+    const reload = { next, interruption: Promise.withResolvers<void>(), isInterrupted: false };
     this.#reload = reload;
-    const outcome = this.#perform(reload).finally(() => (this.#reload = undefined));
+    const outcome = this.#perform(reload, command === 'reset').finally(() => (this.#reload = undefined));
     this.#lastReload = outcome;
     return await outcome;
   }
 
-  close(): void {
-    this.current.close();
-  }
+  readonly close: LiveSource['close'] = () => this.current.close();
 
   /** Ends all clusters. */
   async stop(): Promise<void> {
@@ -126,20 +135,20 @@ export class ReloadableSource implements DashboardSource {
     if (this.#reload === undefined) return;
     this.#reload.isInterrupted = true;
     this.#reload.interruption.resolve();
-    // This ends a step or a run of the repetition. It fails only if the new cluster has ended.
-    if (this.#startsPaused) this.#reload.next.cluster.control({ kind: 'pause' }).catch(() => undefined);
+    void send(this.#reload.next, PAUSE);
   }
 
-  async #perform(reload: Reload): Promise<SourceOutcome> {
+  async #perform(reload: Reload, isReset: boolean): Promise<SourceOutcome> {
     const { next, interruption } = reload;
     const old = this.current;
-    await Promise.race([next.cluster.settle(), interruption.promise]);
-    const recording = reload.isInterrupted || next.cluster.isEnding ? undefined : await finishMoves(old);
-    const moves = recording === undefined ? [] : this.#chooseMoves(recording);
-    const repetition = await repeatMoves(reload, moves);
+    const startMs = performance.now();
+    const held = Promise.all([send(old, { kind: 'hold' }), next.cluster.settle()]);
+    const [recording] = (await Promise.race([held, interruption.promise])) ?? [];
+    const scenario = recording && this.#chooseScenario(isReset ? { moves: [], tail: undefined } : recording, isReset);
+    const repetition = scenario && (await repeatMoves(reload, scenario));
 
-    if (recording === undefined || next.cluster.isEnding) {
-      next.close();
+    if (scenario === undefined || repetition === undefined || next.cluster.isEnding) {
+      void send(old, { kind: 'release' });
       if (!next.cluster.isEnding) await next.cluster.close();
       const error = await next.cluster.ended;
       if (error !== undefined) return reportError(error);
@@ -147,58 +156,94 @@ export class ReloadableSource implements DashboardSource {
       return { report: { text, tone: 'plain' }, hasNewCluster: false };
     }
 
-    this.#kept = { moves, recordedCount: (await next.moves.read()).moves.length };
+    const hasStopped = repetition.reason !== undefined;
+    if (hasStopped) await send(next, PAUSE);
+    this.#kept = hasStopped
+      ? { scenario, recordedCount: (await send(next, { kind: 'hold' }))?.moves.length }
+      : undefined;
+    await send(next, { kind: 'release' });
     this.#earlierAlarmCount += old.cluster.view.alarmCount;
     this.current = next;
-    const loadText = old.read().summary.loadRate > 0 ? ' The load is off.' : '';
-    old.close();
     await old.cluster.close();
-    const text = this.#describeReload(moves, repetition, recording) + loadText;
-    return { report: { text, tone: repetition.reason === undefined ? 'good' : 'warning' }, hasNewCluster: true };
+
+    const advice = performance.now() - startMs > SLOW_RELOAD_MS ? ' :reset starts without any move.' : '';
+    const text = isReset ? 'Started the saved code, without any move.' : describeReload(scenario, repetition) + advice;
+    return { report: { text, tone: hasStopped ? 'warning' : 'good' }, hasNewCluster: true };
   }
 
   /** The moves that the last reload could not repeat are kept until the user makes a new move. */
-  #chooseMoves({ moves, laterCount }: Recording): readonly Move[] {
-    return this.#kept?.recordedCount === moves.length + laterCount ? this.#kept.moves : moves;
-  }
-
-  #describeReload(moves: readonly Move[], { count, reason }: Repetition, { end, laterCount }: Recording): string {
-    if (!this.#startsPaused) return 'Reloaded. Moves are repeated only after a start with --paused.';
-
-    const countText = `${count < moves.length ? `${count} of ` : ''}${formatCount(moves.length, 'move')}`;
-    const sentences = [`Reloaded, and repeated ${countText}.`];
-    if (reason !== undefined) sentences.push(`Stopped ${reason}.`);
-    if (count < moves.length) sentences.push('The next :reload has them all, unless you make a new move.');
-    if (end === 'disturbedRun') {
-      const laterText = formatCount(laterCount, 'move');
-      sentences.push(`Left out ${laterText}, from a run during which you made a move: its moment does not repeat.`);
-    } else if (end === 'freeRun') {
-      const laterText = laterCount === 0 ? '' : `, and ${formatCount(laterCount, 'later move')}`;
-      sentences.push(`Left out the time since Space first resumed${laterText}: real time does not repeat.`);
-    }
-    return sentences.join(' ');
+  #chooseScenario(recording: Recording, isReset: boolean): Scenario {
+    if (!isReset && this.#kept?.recordedCount === recording.moves.length) return this.#kept.scenario;
+    const { textByPath, view } = this.current.cluster;
+    return { ...recording, textByPath, endMs: limitTail(recording.tail)?.toMs ?? view.atMs };
   }
 }
 
-/** A run may be waiting for what the bug prevents, so it ends where it is, as if by Space. */
-async function finishMoves({ cluster, moves }: LiveSource): Promise<Recording> {
-  if (cluster.pause === 'stepping') await cluster.control({ kind: 'pause' }).catch(() => undefined);
-  return await moves.read();
+/** A control fails only if its cluster has ended, which the reload or the dashboard reports. */
+async function send({ cluster }: LiveSource, control: Control): Promise<Recording | undefined> {
+  return (await cluster.control(control).catch(() => undefined))?.recording;
 }
 
-async function repeatMoves(reload: Reload, moves: readonly Move[]): Promise<Repetition> {
+function limitTail(tail: Span | undefined): Span | undefined {
+  if (tail === undefined || tail.toMs - tail.fromMs <= TAIL_MS_MAX) return tail;
+  return { fromMs: tail.fromMs, toMs: tail.fromMs + TAIL_MS_MAX, eventCount: 0 };
+}
+
+async function repeatMoves(reload: Reload, scenario: Scenario): Promise<Repetition> {
   const { next } = reload;
+  const { moves, tail, textByPath } = scenario;
+  // Unchanged code has only the alarms that the user has already seen, and has gone past.
+  const stopsAtAlarm = !isDeepStrictEqual(textByPath, next.cluster.textByPath);
+  const progress = (reload.progress = { scenario, count: 0 });
+  let runRefusal: Promise<Repetition | undefined> | undefined;
+
   for (let count = 0; ; count++) {
-    if (next.cluster.view.alarmCount > 0) return { count, reason: `at the ${next.messageLog.read().alarm}` };
     const move = moves[count];
+    const span = move === undefined ? limitTail(tail) : move.delay;
+    if (!reload.isInterrupted) await send(next, { kind: 'advance', span });
+    if (reload.isInterrupted) return { count: count - Number(moves[count - 1]?.kind === 'runFor'), reason: 'by Space' };
+    // A `run until` has ended by now, unless the move was made during it.
+    const failedRun = span === undefined ? await runRefusal : undefined;
+    if (failedRun !== undefined) return failedRun;
+    const isAtAlarm = stopsAtAlarm && next.cluster.view.alarmCount > 0 && move?.kind !== 'pause';
+    if (isAtAlarm) return { count, reason: `at the ${next.messageLog.read().alarm}` };
     if (move === undefined || next.cluster.isEnding) return { count };
 
-    reload.progressText = `Repeating move ${count + 1} of ${moves.length}…`;
-    const failure = reload.isInterrupted ? undefined : await next.repeat(move);
-    if (reload.isInterrupted) return { count, reason: 'by Space' };
-    const isRefused = failure !== undefined && move.hasFailed !== true && CODE_DEPENDENT_KINDS.has(move.action.kind);
-    if (isRefused) return { count, reason: `because ${failure}` };
+    progress.count = count;
+    const pendingRefusal = next.repeat(move).then((failure) => {
+      const isRefused = failure !== undefined && move.hasFailed !== true && CODE_DEPENDENT_KINDS.has(move.kind);
+      return isRefused ? { count, reason: `because ${failure}` } : undefined;
+    });
+    if (move.kind === 'runFor') runRefusal = pendingRefusal;
+    const refusal = move.kind === 'runFor' ? undefined : await pendingRefusal;
+    if (refusal !== undefined) return refusal;
   }
+}
+
+function describeProgress({ next, progress }: Reload): string {
+  if (progress === undefined) return 'Loading your code…';
+  const { moves, endMs } = progress.scenario;
+  const { atMs } = next.cluster.view;
+  const subject = moves.length === 0 ? 'the start' : `move ${progress.count + 1} of ${moves.length}`;
+  return `Repeating ${subject}, at ${formatSeconds(atMs)} of ${formatSeconds(Math.max(atMs, endMs))}…`;
+}
+
+function describeReload({ moves, tail }: Recording, { count, reason }: Repetition): string {
+  const countText = `${count < moves.length ? `${count} of ` : ''}${formatCount(moves.length, 'move')}`;
+  const sentences = [`Reloaded, and repeated ${countText}.`];
+  if (reason !== undefined) sentences.push(`Stopped ${reason}.`);
+  if (count < moves.length) sentences.push('The next :reload has them all, unless you make a new move.');
+  if (reason === undefined && tail !== undefined) {
+    const tailMs = tail.toMs - tail.fromMs;
+    const timeText = `${formatSeconds(tailMs)} since ${moves.length === 0 ? 'the start' : 'the last move'}`;
+    const cutText = `Of the ${timeText}, only the first ${TAIL_MS_MAX / 1000} s were repeated.`;
+    sentences.push(tailMs > TAIL_MS_MAX ? cutText : `The ${timeText} were repeated too.`);
+  }
+  return sentences.join(' ');
+}
+
+function formatSeconds(ms: number): string {
+  return `${(ms / 1000).toFixed(1)} s`;
 }
 
 /** The notice has only three lines, so the source and the remedy come last. The list of events has all of it. */

@@ -4,6 +4,7 @@
  * could have produced.
  */
 
+import type { Tone } from '../../dashboard/state/event-text.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import { type Language, spell } from '../languages.ts';
@@ -11,9 +12,9 @@ import { type NodeEvent, type NodeState, type StateMachineCall, isStateMachineCa
 import { countCommonEntries, SafetyChecker, Violation } from '../search/safety.ts';
 import type { LiveNode } from './live-node.ts';
 import type { StepReport } from './node-runner.ts';
-import type { LiveEvent, LiveView } from './protocol.ts';
+import type { LiveView } from './protocol.ts';
 
-type LogEvent = (node: number, text: string, tone: LiveEvent['tone']) => void;
+type LogEvent = (node: number, text: string, tone: Tone) => void;
 
 export class StepChecker {
   violation: LiveView['violation'];
@@ -32,11 +33,9 @@ export class StepChecker {
     this.#log = log;
   }
 
-  /** Returns the event that offers a node all that it has applied, or undefined if that state is empty or in doubt. */
-  offerSnapshot({ hasStarted, appliedCount }: LiveNode): NodeEvent | undefined {
-    // Until the first step of a new thread is checked, `appliedCount` is that of the previous thread.
-    const hasState = hasStarted && appliedCount > 0 && this.violation === undefined;
-    return hasState ? this.#safety.offerSnapshot(appliedCount) : undefined;
+  /** Returns the event that offers a node all that it has applied. */
+  offerSnapshot({ appliedCount }: LiveNode): NodeEvent {
+    return this.#safety.offerSnapshot(appliedCount);
   }
 
   beginRead(key: string): NodeEvent {

@@ -1,6 +1,6 @@
 /**
  * Turns the latest steps into the rows of the dashboard's diagram. The steps of one hop share their rows: four nodes
- * that grant a vote take one arrow and one note, in whichever order their threads have reported.
+ * that grant a vote take one arrow and one note.
  */
 
 import type { MessageDiagram } from '../../dashboard/state/message-log.ts';
@@ -72,7 +72,7 @@ export class StepDiagram {
   }
 }
 
-/** Other threads may have finished their steps after an alarm has paused the cluster. It cannot have caused them. */
+/** Nodes that start together all finish their starts, even after an alarm. It cannot have caused them. */
 function compareRecords(a: StepRecord, b: StepRecord): number {
   return a.epoch - b.epoch || Number(a.alarm !== undefined) - Number(b.alarm !== undefined) || a.id - b.id;
 }

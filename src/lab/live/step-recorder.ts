@@ -43,7 +43,8 @@ export interface Alarm {
 export class StepRecorder {
   /** The number of records so far. */
   recordCount = 0;
-  /** Whether the paused cluster is running until a condition. */
+  lastRecordMs = 0;
+  /** Whether the cluster is running, freely or until a condition. */
   isInRun = false;
   /** The nodes that have a record in this epoch, and have sent nothing since. */
   readonly silentNodes: Set<number> = new Set();
@@ -241,7 +242,7 @@ export class StepRecorder {
 
   #addRecord(record: StepRecord): void {
     this.recordCount += 1;
-    const isOfRun = this.isInRun || !this.#clock.isPaused;
-    if (this.#newRecords.push({ ...record, isOfRun }) > RECORDS_MAX) this.#newRecords.shift();
+    this.lastRecordMs = this.#clock.nowMs;
+    if (this.#newRecords.push({ ...record, isOfRun: this.isInRun }) > RECORDS_MAX) this.#newRecords.shift();
   }
 }

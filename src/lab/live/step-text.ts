@@ -66,7 +66,8 @@ export function describeStep(step: Step, context: StepContext): readonly StepNot
   const { task, effects } = step;
   const { language, origin } = context;
   const isStart = task.event.kind === 'start';
-  const changes = isStart ? describeStart(step, language) : describeChanges(step, language);
+  const describe = isStart ? describeStart : describeChanges;
+  const changes = step.hasThrown === true ? '→ stops, log not read' : describe(step, language);
   const details = { calls: listCalls(step).join(', '), fieldChanges: isStart ? [] : listOtherChanges(step, context) };
 
   const event = describeEvent(step, origin);

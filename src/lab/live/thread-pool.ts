@@ -1,6 +1,7 @@
 /** Starts and ends the threads of the student's nodes, and watches their time and memory. */
 
-import { mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { Worker } from 'node:worker_threads';
@@ -34,6 +35,7 @@ export class ThreadPool implements Threads {
   readonly #threads = new Map<number, Thread>();
   /** A node that restarts must not draw its old timeouts again, so its seed includes the number of its starts. */
   readonly #startCounts = new Map<number, number>();
+  readonly #workingDirectory = process.cwd();
   #snapshot: LoadReport['snapshot'] | undefined;
   #build: Build | undefined;
   #entryCount = 0;
@@ -105,6 +107,8 @@ export class ThreadPool implements Threads {
   }
 
   #spawn(id: number, onReport: (report: LoadReport | StepReport) => void): number {
+    // No thread can start in a deleted folder. If the student has replaced it, only its name leads to the new one.
+    process.chdir(existsSync(this.#workingDirectory) ? this.#workingDirectory : tmpdir());
     const directory = join(this.#config.directory, `n${id}`);
     mkdirSync(directory, { recursive: true });
 

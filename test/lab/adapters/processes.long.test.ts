@@ -170,7 +170,7 @@ class Raft:
     rmSync(path);
 
     await cluster.recover();
-    for (const id of [1, 2, 3, 4, 5]) cluster.offerSnapshot(id);
+    for (const id of [1, 2, 3, 4, 5]) cluster.make(`snapshot n${id}`);
     await cluster.waitUntil(({ nodes }) => nodes.every(({ snapshot }) => snapshot !== undefined));
     cluster.act('crash', 1);
     await cluster.waitUntil(({ nodes }) => nodes[0]?.status === 'crashed');

@@ -26,30 +26,3 @@ test('while the cluster runs, a node is behind only if it lacks what was committ
   }
   expect(watch.read(5000 + CATCH_UP_MS_MAX, false).behindIds).toEqual([2, 3]);
 });
-
-test.each([
-  [60, []],
-  [1000, [2]],
-  [Infinity, [2]],
-])('under a load that waits for an overloaded leader, a commit every %d ms leaves behind %j', (commitMs, ids) => {
-  const [leader, follower] = [new LiveNode(1, []), new LiveNode(2, [])];
-  const watch = new HealthWatch([leader, follower]);
-  const task = { node: 1, event: { kind: 'command', command: '' }, createdAtMs: 0, dueMs: 0 } as const;
-  leader.hasStarted = true;
-  leader.mailbox.status = 'running';
-
-  const endMs = 20_000;
-  for (let atMs = 10; atMs <= endMs; atMs += 10) {
-    const { state: before, memory } = leader;
-    const length = before.log.length + Number(atMs % 50 === 0 && !watch.isOverloaded(1, atMs));
-    const commitIndex = Math.min(length, Math.floor(atMs / commitMs));
-    leader.state = { ...before, role: 'leader', log: createLog(length), commitIndex };
-    follower.state = { ...follower.state, log: createLog(commitIndex) };
-    watch.observe(
-      { task, atMs, before, after: leader.state, memoryBefore: memory, memoryAfter: memory, effects: [] },
-      false,
-    );
-  }
-  expect(watch.read(endMs, false).unreplicatedIds).toEqual(ids);
-  expect(leader.state.log.length).toBeGreaterThan(0.7 * (endMs / 50));
-});

@@ -18,12 +18,12 @@ const NUMBERS_REQUESTS: Edit = [
 async function leaveN5Behind(edits: readonly Edit[]): Promise<ThreadlessLab> {
   const lab = ThreadlessLab.startEdited([['150 + 150 * this.io.random()', '1e6 * this.io.id'], ...edits]);
   await lab.elect(1);
-  lab.cut([1, 5]);
-  await lab.submit('x=1');
+  await lab.run('cut n1>n5');
+  await lab.run('set x 1');
   await lab.runFor(100);
   await lab.timeOut(2);
   await lab.runUntil('leader n2');
-  lab.cut();
+  await lab.run('heal');
   return lab;
 }
 
@@ -137,9 +137,9 @@ describe('a message that repeats without effect', () => {
   test('gets a row of its own again after a repair, because it may have another fate', async () => {
     const lab = await leaveN5Behind([NEVER_LOWERS_NEXT_INDEX]);
     await lab.runFor(500);
-    lab.cut();
+    await lab.run('heal');
     expect(await lab.step(2)).toBe('');
-    expect(lab.text).toMatch(/the links change[^]*\nn5 → no visible change/);
+    expect(lab.text).toMatch(/every link is healthy again[^]*\nn5 → no visible change/);
   });
 
   test('gets no row while leader and follower agree, although the follower never answers', async () => {
@@ -159,10 +159,20 @@ test('a flood from a timer stops a run, and its messages are drawn although they
     ["this.io.setTimer('heartbeat', 50);", "this.io.setTimer('heartbeat', 1);"],
     ['for (const peer of this.io.peers) this.replicate(peer);', 'for (let i = 0; i < 50; i++) this.replicate(2);'],
   ]);
-  lab.cut([1, 2]);
+  await lab.run('cut n1>n2');
   await lab.timeOut(1);
   expect(await lab.runUntil('term 9')).toBe('stopped at the flood');
   expect(lab.text).toMatch(/n1>lost n2 AppendEntries .* ×\d+\nn1 timer "heartbeat" fires.*\nn1 floods the network/);
+});
+
+test('a leader that retries a refusal at once is stopped within 7,000 events', async () => {
+  const lab = ThreadlessLab.startEdited([
+    ['150 + 150 * this.io.random()', '1e9'],
+    ['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex + 1]?.term'],
+  ]);
+  await lab.timeOut(1);
+  expect(await lab.runUntil('term 9')).toBe('stopped at the flood');
+  expect(lab.view.stepCount).toBeLessThan(7000);
 });
 
 describe('a leader that has kept its election timer', () => {
@@ -174,7 +184,7 @@ describe('a leader that has kept its election timer', () => {
     expect(lab.view.needlessElectionCount).toBe(0);
     await lab.runUntil('term 6');
     expect(lab.view.needlessElectionCount).toBe(6);
-    lab.cut([1, 2]);
+    await lab.run('cut n1>n2');
     await lab.runUntil('term 12');
     expect(lab.view.needlessElectionCount).toBe(0);
   });
@@ -190,10 +200,10 @@ describe('a leader that has kept its election timer', () => {
 async function takeSnapshot(...edits: readonly Edit[]): Promise<ThreadlessLab> {
   const lab = ThreadlessLab.startEdited([['150 + 150 * this.io.random()', '1e6'], ...edits], 'snapshots.ts', 3);
   await lab.elect(1);
-  lab.cut([1, 3], [3, 1]);
-  await lab.submit('x=1');
+  await lab.run('cut n1>n3', 'cut n3>n1');
+  await lab.run('set x 1');
   await lab.runFor(60);
-  await lab.offerSnapshot(1);
+  await lab.run('snapshot n1');
   return lab;
 }
 
@@ -211,17 +221,28 @@ describe('an exception', () => {
     expect(lab.view.nodes.map(({ hasThrown }) => hasThrown)).toEqual([false, false, true, false, false]);
 
     expect(await lab.runUntil('leader')).toBe('now a server is the leader');
-    lab.restart(3);
+    await lab.run('restart n3');
     await lab.step();
     expect(lab.text).toContain('n3 start → follower, term 1');
+  });
+
+  test('claims nothing about a log that its step may have changed', async () => {
+    const push = 'this.log.push({ term: this.currentTerm, command });';
+    const lab = ThreadlessLab.startEdited([[push, `${push} null.term;`]]);
+    await lab.elect(1);
+    await lab.run('set x 1');
+    expect(lab.text).toContain('n1 command x=1 → stops, log not read\n');
+    await lab.control({ kind: 'inspect', node: 1 });
+    expect(lab.view.inspectedNode?.lists?.[0]).toContainEqual(['log', 'before the event: []']);
+    expect(lab.view.inspectedNode?.lists?.[0]).toContainEqual(['currentTerm', '1']);
   });
 
   test('in the constructor of a restarted node stops there too', async () => {
     const lab = ThreadlessLab.startEdited([['Object.assign(this, saved);', 'if (saved) saved.state.term;']]);
     await lab.elect(1);
-    lab.restart(2);
+    await lab.run('restart n2');
     await lab.step();
-    expect(lab.text).toMatch(/n2 start .*\nn2 throws TypeError/);
+    expect(lab.text).toMatch(/n2 start → stops, log not read\nn2 throws TypeError/);
   });
 
   describe('for a log that lacks its placeholder', () => {
@@ -229,7 +250,7 @@ describe('an exception', () => {
 
     test('names the snapshot after a restart from a write without it', async () => {
       const lab = await takeSnapshot(['snapshotIndex: this.snapshotIndex, snapshotData: this.snapshotData,', '']);
-      lab.restart(1);
+      await lab.run('restart n1');
       await lab.step();
       expect(lab.view.exception?.remedy).toContain(SNAPSHOT_REMEDY);
     });
@@ -240,7 +261,7 @@ describe('an exception', () => {
         ['io.restore(m.data)', 'io.restore(decodeURIComponent(m.data))'],
         ['this.snapshotIndex = m.lastIndex;', ''],
       );
-      lab.cut();
+      await lab.run('heal');
       await lab.runFor(100);
       expect(lab.view.exception?.remedy).toContain(SNAPSHOT_REMEDY);
     });
@@ -250,7 +271,7 @@ describe('an exception', () => {
         ['this.snapshotData = data; this.save();', 'this.snapshotData = data;'],
         ['log: this.log,', 'log: this.log.slice(1),'],
       );
-      lab.restart(1);
+      await lab.run('restart n1');
       await lab.step();
       expect(lab.view.exception?.remedy).toContain('placeholder');
     });
@@ -259,7 +280,7 @@ describe('an exception', () => {
       const edit: Edit = ['splice(index - this.snapshotIndex,', 'splice(index - this.snapshotIndex - 1,'];
       const lab = ThreadlessLab.startEdited([edit], 'snapshots.ts', 3);
       await lab.elect(1);
-      await lab.submit('x=state after y');
+      await lab.run('set x state after y');
       await lab.runFor(60);
       expect(lab.view.exception?.remedy).toContain('placeholder');
     });

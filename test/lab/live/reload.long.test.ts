@@ -1,72 +1,22 @@
 /** Tests `:reload`, which starts the saved code in the same dashboard, and repeats the student's moves. */
 
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { splitKeys } from '../../../src/dashboard/input/keys.ts';
-import { DashboardSession } from '../../../src/dashboard/session.ts';
-import { ReloadableSource } from '../../../src/lab/live/reload.ts';
-import { LiveSource } from '../../../src/lab/live/source.ts';
 import { drawScreen } from '../../dashboard/support.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { requireLinux } from '../../support/requirements.ts';
-import { SEED } from '../../support/seed.ts';
 import { until } from '../../support/until.ts';
 import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from '../adapters/nodes.ts';
-import { type Edit, applyEdit, readSource } from '../fixtures.ts';
+import { type Edit, readSource } from '../fixtures.ts';
 import { writeFiles } from '../student-files.ts';
+import { openLab } from './reloadable-lab.ts';
 
 const SMALL = { width: 80, height: 24 };
 const LONG_RUN = 'run until term 999 within 100000s';
 const WRITE = ['timeout n1', 'run until leader', 'set x 1', 'step', 'step'];
 const ON_COMMAND = 'onCommand(command: string) {';
 const NEVER_WINS: Edit = ['if (!this.isMajority(this.votes.size)) return;', 'return;'];
-
-/** Starts a dashboard without a terminal. */
-async function openLab(path = writeFiles(readSource({ name: '' })), startsPaused = true) {
-  const source = new ReloadableSource(() => {
-    const pauseMode = startsPaused ? 'atStart' : 'atViolation';
-    const live: LiveSource = new LiveSource(path, (event) => live.timeline.addEvent(event), pauseMode, 5, `${SEED}`);
-    return live;
-  }, startsPaused);
-  await source.current.cluster.started;
-  const session = new DashboardSession(source, () => undefined);
-  session.subscribe(() => undefined);
-  onTestFinished(async () => {
-    await session.close();
-    await source.stop();
-  });
-
-  const original = readFileSync(path, 'utf8');
-  const press = (keys: string) => session.handleKeys(splitKeys(keys, {}));
-  return {
-    source,
-    session,
-    press,
-    /** Replaces all earlier edits. */
-    save: (...edits: readonly Edit[]) => writeFileSync(path, edits.reduce(applyEdit, original)),
-    /** Each command waits until the one before it has had all its effects. */
-    async type(...commands: readonly string[]) {
-      for (const command of commands) {
-        await session.run(command);
-        await source.current.cluster.settle();
-        source.read();
-      }
-    },
-    async reload() {
-      await session.run('reload');
-      return session.getState().uiState.notice?.text;
-    },
-    readScene() {
-      const { atMs, nodes, summary, keyspace } = source.read();
-      const { hint: _, alarmCount: __, outcome, ...rest } = summary;
-      // An outcome is timed by the views, which come in real time.
-      const header = { ...rest, hasOutcome: outcome !== undefined };
-      const rows = source.messageLog.read().rows;
-      return { atMs, header, keyspace, rows, nodes: nodes.map((node) => ({ ...node, threadId: 0 })) };
-    },
-  };
-}
 
 describe('unchanged code shows the same scene', () => {
   const COMMANDS = `step; step; run until leader; set x 1; step; step; step; freeze n2; thaw n2; thaw n2; crash leader;
@@ -99,7 +49,7 @@ describe('unchanged code shows the same scene', () => {
     await run;
     await lab.type('crash leader', 'step');
     const scene = lab.readScene();
-    expect(await lab.reload()).toBe('Reloaded, and repeated 3 moves.');
+    expect(await lab.reload()).toBe('Reloaded, and repeated 4 moves.');
     expect(lab.readScene()).toEqual(scene);
   });
 
@@ -117,7 +67,7 @@ describe('unchanged code shows the same scene', () => {
     lab.press('cc');
     await lab.type('run until leader');
     const scene = lab.readScene();
-    expect(await lab.reload()).toBe('Reloaded, and repeated 4 moves.');
+    expect(await lab.reload()).toBe('Reloaded, and repeated 3 moves.');
     expect(lab.readScene()).toEqual(scene);
   });
 });
@@ -150,7 +100,7 @@ test('a save only shows a hint, and the reload keeps the panel and the history',
   expect(draw()).toMatch(/PAUSED/);
   expect(draw()).not.toContain('has changed');
   lab.press('?');
-  expect(draw()).toMatch(/reload +run your saved code/);
+  expect(draw()).toMatch(/reload +new code, same moves[^]*reset +new code, no moves/);
 });
 
 test('the hint names an imported file, and goes when the edit is undone', async () => {
@@ -223,33 +173,57 @@ test('a new move drops the moves that the new code could not take', async () => 
   expect(lab.source.read().nodes).toMatchObject([{ role: 'leader', lastIndex: 0 }, {}, {}, {}, { state: 'crashed' }]);
 });
 
-test('what follows a resume is left out', async () => {
-  const lab = await openLab();
-  await lab.type(...WRITE);
-  const scene = lab.readScene();
-  await lab.type('resume', 'load 20', 'crash n2', 'pause', 'crash n3');
-  expect(await lab.reload()).toMatch(
-    /^Reloaded, and repeated 5 moves\. Left out .* 2 later moves.* The load is off\.$/,
-  );
-  expect(lab.readScene()).toEqual(scene);
-});
-
-test('a run during which a move was made is left out, and so is what follows', async () => {
+test('a move during a run is repeated at its moment', async () => {
   const lab = await openLab();
   await lab.type('partition n1 | n2 | n3 | n4 | n5');
-  const scene = lab.readScene();
   const run = lab.type('run until leader within 100000s');
   await until('the run has begun', () => lab.source.read().atMs > 500);
   lab.press('h');
   await run;
-  expect(await lab.reload()).toMatch(/^Reloaded, and repeated 1 move\. Left out 2 moves, from a run during which/);
+  const scene = lab.readScene();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 3 moves.');
   expect(lab.readScene()).toEqual(scene);
 });
 
 test('a reload ends the run of the old cluster, instead of waiting for it', async () => {
   const lab = await openLab();
   void lab.session.run(LONG_RUN);
-  expect(await lab.reload()).toBe('Reloaded, and repeated 1 move.');
+  expect(await lab.reload()).toBe('Reloaded, and repeated 2 moves.');
+});
+
+test('a repair is not taken down by the restart that followed its exception', async () => {
+  const lab = await openLab(undefined, false);
+  lab.save([ON_COMMAND, `${ON_COMMAND} throw Error();`]);
+  await lab.type('reset', 'run until leader', 'resume', 'load 20');
+  await until('the leader throws', () => lab.source.read().summary.pause === 'paused');
+  const { lastThrownId } = lab.source.current.cluster.view;
+  expect(lab.source.read().summary.alert).toContain(':reload');
+  await lab.type(`restart n${lastThrownId}`, 'step');
+  const scene = lab.readScene();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 6 moves.');
+  expect(lab.readScene()).toEqual(scene);
+
+  lab.save([ON_COMMAND, `${ON_COMMAND} throw Error('still');`]);
+  expect(await lab.reload()).toMatch(/^Reloaded, and repeated 4 of 6 moves\. Stopped at the exception\./);
+  lab.save();
+  expect(await lab.reload()).toBe('Reloaded, and repeated 6 moves.');
+  expect(lab.source.read().summary).toMatchObject({ leader: lastThrownId, pause: 'paused', loadRate: 20 });
+});
+
+test('a folder that was replaced is loaded anew', async () => {
+  const path = writeFiles(readSource({ name: '' }));
+  const oldFolder = process.cwd();
+  process.chdir(dirname(path));
+  onTestFinished(() => process.chdir(oldFolder));
+  const lab = await openLab('raft.ts');
+  await lab.type(...WRITE);
+  rmSync(dirname(path), { recursive: true });
+  expect(await lab.reload()).toMatch(/^Not reloaded, so the old code still runs\. .*raft\.ts/);
+  await lab.type('restart n2');
+
+  mkdirSync(dirname(path));
+  writeFileSync(path, readSource({ name: '' }));
+  expect(await lab.reload()).toBe('Reloaded, and repeated 6 moves.');
 });
 
 test('a temporary folder that is gone costs no scene', async () => {
@@ -259,11 +233,49 @@ test('a temporary folder that is gone costs no scene', async () => {
   expect(await lab.reload()).toMatch(/^Not reloaded, so the old code still runs\. ENOENT/);
 });
 
-test('without --paused, the new code just starts', async () => {
-  const lab = await openLab(undefined, false);
-  await lab.type('crash n1', 'pause');
-  expect(await lab.reload()).toBe('Reloaded. Moves are repeated only after a start with --paused.');
-  await expect.poll(() => lab.source.read().summary).toMatchObject({ health: 'HEALTHY', pause: undefined });
+describe('a cluster that still runs', () => {
+  test('comes to the same rest, and goes on at the next move', async () => {
+    const lab = await openLab(undefined, false);
+    await lab.type('crash n1');
+    await until('the clock rests', () => lab.source.current.cluster.view.isResting);
+    await expect.poll(() => drawScreen(lab.session.getState(), SMALL)).toMatch(/DEGRADED .* time rests/);
+    const scene = lab.readScene();
+    expect(await lab.reload()).toMatch(
+      /^Reloaded, and repeated 1 move\. The \d\.\d s since the last move were repeated too/,
+    );
+    await until('the clock rests again', () => lab.source.current.cluster.view.isResting);
+    expect(lab.readScene()).toEqual(scene);
+
+    await lab.type('restart n1');
+    await expect.poll(() => lab.source.read().summary).toMatchObject({ health: 'HEALTHY', pause: undefined });
+  });
+
+  test('has only ten seconds after its last move repeated, and :reset drops the moves', async () => {
+    const lab = await openLab(undefined, false);
+    await lab.type('crash n4', 'crash n5', 'load 2');
+    // This spares the test the real time.
+    await lab.source.current.cluster.control({ kind: 'advance', span: { fromMs: 0, toMs: 15_000, eventCount: 0 } });
+    expect(await lab.reload()).toMatch(/3 moves\. Of the \d\d\.\d s since the last move, only the first 10 s were/);
+    const { atMs, summary } = lab.source.read();
+    expect(summary).toMatchObject({ pause: undefined, loadRate: 2, health: 'DEGRADED' });
+    expect(atMs).toBeLessThan(15_000);
+
+    await lab.type('pause', 'reset');
+    await expect
+      .poll(() => lab.source.read().summary)
+      .toMatchObject({ health: 'HEALTHY', pause: undefined, loadRate: 0 });
+  });
+
+  test('stands during a reload, and runs on if that fails', async () => {
+    const lab = await openLab(undefined, false);
+    await lab.type('load 2');
+    lab.save([ON_COMMAND, '(']);
+    const reload = lab.reload();
+    await lab.source.current.cluster.settle();
+    const { atMs } = lab.source.read();
+    expect(await reload).toMatch(/^Not reloaded/);
+    await until('the clock goes on', () => lab.source.read().atMs > atMs);
+  });
 });
 
 test('Space interrupts the loading, and the repetition', async () => {
@@ -277,7 +289,9 @@ test('Space interrupts the loading, and the repetition', async () => {
   expect(lab.readScene()).toEqual(scene);
 
   const second = lab.reload();
-  await expect.poll(() => lab.source.read().summary.hint).toBe('Repeating move 2 of 3… Space interrupts.');
+  await expect
+    .poll(() => lab.source.read().summary.hint)
+    .toMatch(/^Repeating move 2 of 3, at [\d.]+ s of [\d.]+ s… Space interrupts\.$/);
   expect(await lab.source.run('crash n1')).toEqual({ failure: expect.stringContaining('a reload is under way') });
   lab.press(' ');
   expect(await second).toMatch(/^Reloaded, and repeated 1 of 3 moves\. Stopped by Space\./);

@@ -1,8 +1,9 @@
 /** Drives live clusters of the lab, for its tests and for `npm run tool -- lab live hour`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { EventLine } from '../../../src/dashboard/state/dashboard-state.ts';
 import { LiveCluster } from '../../../src/lab/live/cluster.ts';
-import { type LiveEvent, type LiveView, type NodeAction } from '../../../src/lab/live/protocol.ts';
+import type { LiveView, NodeAction } from '../../../src/lab/live/protocol.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Fixture, withFixture } from '../fixtures.ts';
@@ -14,13 +15,12 @@ const NODE_IDS = [1, 2, 3, 4, 5];
  * waited for.
  */
 export class WatchedCluster extends LiveCluster {
-  readonly events: readonly LiveEvent[];
+  readonly events: readonly EventLine[];
   #endText: string | undefined;
   #commandCount = 0;
-  readonly #crashedIds = new Set<number>();
 
   constructor(path: string) {
-    const events: LiveEvent[] = [];
+    const events: EventLine[] = [];
     super(path, (event) => events.push(event));
     this.events = events;
     void this.ended.then((failure) => (this.#endText = `The cluster has ended: ${JSON.stringify(failure)}`));
@@ -37,22 +37,24 @@ export class WatchedCluster extends LiveCluster {
     if (this.#endText !== undefined) throw new Error(this.#endText);
   }
 
-  override act(action: NodeAction, node: number): void {
-    if (action === 'crash') this.#crashedIds.add(node);
-    if (action === 'restart') this.#crashedIds.delete(node);
-    super.act(action, node);
+  /** Makes a move without waiting for it. The cluster may refuse it. */
+  make(command: string): void {
+    this.control({ kind: 'make', move: { command } }).catch(() => undefined);
+  }
+
+  act(action: NodeAction, node: number): void {
+    this.make(`${action} n${node}`);
   }
 
   /** Ends all faults. */
   repair(): void {
-    this.network.heal();
-    for (const id of NODE_IDS) this.act(this.#crashedIds.has(id) ? 'restart' : 'thaw', id);
+    for (const command of ['heal', 'restart all', ...NODE_IDS.map((id) => `thaw n${id}`)]) this.make(command);
   }
 
   /** Hands new commands to the leader, if there is one. */
   write(count = 1): void {
     for (let i = 0; i < count && this.view.leader !== 0; i++) {
-      this.submit(`x=${++this.#commandCount}`, this.view.leader);
+      this.make(`set x ${++this.#commandCount}`);
     }
   }
 
@@ -69,7 +71,7 @@ export class WatchedCluster extends LiveCluster {
       const leader = seenView.nodes[seenView.leader - 1];
       const hasOwnTerm = leader?.terms.at(-1)?.term === leader?.currentTerm;
       if (leader !== undefined && !(hasOwnTerm && leader.values.get('recovered') === `${stepCount}`)) {
-        this.submit(`recovered=${stepCount}`, leader.id);
+        this.make(`set recovered ${stepCount}`);
       }
     });
   }
@@ -90,7 +92,6 @@ export function withCluster<T>(fixture: Fixture, use: (cluster: WatchedCluster) 
 /** Injects faults and repairs under a write load, and then recovers. It throws at a violation or an error. */
 export async function runRandomFaults(cluster: WatchedCluster, seed: number, actionCount: number): Promise<void> {
   const random = new Random(seed);
-  const { network } = cluster;
   for (let i = 0; i < actionCount; i++) {
     const ids = NODE_IDS.map((id) => ({ id, rank: random.fraction() }))
       .toSorted((a, b) => a.rank - b.rank)
@@ -101,9 +102,10 @@ export async function runRandomFaults(cluster: WatchedCluster, seed: number, act
       () => cluster.act('crash', target),
       () => cluster.act('restart', target),
       () => cluster.act('freeze', target),
-      () => network.isolate(target),
-      () => network.partition([ids.slice(0, 2)]),
-      () => network.link(at(ids, 0), at(ids, 1), { loss: 0.3, delayMs: 200 }),
+      () => cluster.make(`isolate n${target}`),
+      () => cluster.make(`partition n${ids.slice(0, 2).join(' n')} | n${ids.slice(2).join(' n')}`),
+      () => cluster.make(`lossy n${at(ids, 0)}>n${at(ids, 1)} 30%`),
+      () => cluster.make(`slow n${at(ids, 0)}>n${at(ids, 1)} 200ms`),
       repair,
       repair,
     ];

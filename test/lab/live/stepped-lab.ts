@@ -23,10 +23,7 @@ export class SteppedLab {
   /** The cluster ends with the test. */
   static async start(path: string, pauseMode: PauseMode = 'atStart'): Promise<SteppedLab> {
     const lab = new SteppedLab(path, pauseMode);
-    onTestFinished(async () => {
-      lab.source.close();
-      await lab.source.cluster.close();
-    });
+    onTestFinished(() => lab.source.cluster.close());
     await lab.source.cluster.started;
     return lab;
   }

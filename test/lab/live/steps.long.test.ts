@@ -221,6 +221,15 @@ test('a long pause raises no alarm, and two quick presses of Space end it and be
   expect(await lab.run('pause')).toBe('pause failed: the cluster is already paused');
 });
 
+test('slow nodes slow the clock, which the header says, and cause no election', async () => {
+  const wait = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);';
+  const edit: Edit = ['onMessage(from: number, m: Message) {', `onMessage(from, m) { if (m.entries) ${wait}`];
+  const lab = await SteppedLab.startEdited([edit]);
+  await lab.run('timeout n1', 'run until leader', 'resume');
+  await lab.waitFor('the clock is slow', ({ lowSpeed, atMs }) => lowSpeed !== undefined && atMs > 400);
+  expect(await lab.draw(SMALL_TERMINAL, '')).toMatch(/HEALTHY +leader n1 +term 1 .* slow: \d+ %/);
+});
+
 test('at full speed, an election folds as in a pause, the load takes one row, and old rows are discarded', async () => {
   const lab = await SteppedLab.startEdited([NEVER_TIMES_OUT], 'reference.ts', 'atViolation');
   await lab.run('timeout n1', 'load 20');
@@ -364,7 +373,10 @@ describe('run until', () => {
       const expected = isObservable(needs) ? /^now |^no step|has passed, and it found/ : /It takes: leader, /;
       expect(await lab.run(`run until ${syntax} within 1ms`)).toMatch(expected);
     }
-    expect(await lab.draw(SMALL_TERMINAL, ':run until not joint consensus\r')).toMatch(/copies 3[^]*x = 1/);
+    const screen = await lab.draw(SMALL_TERMINAL, ':run until not joint consensus\r', (text) =>
+      text.includes('failed'),
+    );
+    expect(screen).toMatch(/copies 3[^]*x = 1/);
   });
 
   test('is stopped by a pause', async () => {
@@ -372,7 +384,8 @@ describe('run until', () => {
     const run = lab.run('run until term 99 within 1000s');
     expect(lab.source.cluster.pause).toBe('stepping');
     expect(await lab.run('step')).toMatch(/^a run is under way/);
-    expect(await lab.run('timeout n2')).toMatch(/failed: a run is under way/);
+    expect(await lab.run('crash n2')).toBe('');
+    expect(lab.source.cluster.pause).toBe('stepping');
     await lab.run('pause');
     expect(await run).toBe('interrupted');
   });
@@ -392,25 +405,14 @@ describe('a violation', () => {
     expect(lab.view.isPaused).toBe(false);
   });
 
-  test('keeps the logs as they were, although other nodes were in the middle of a step', async () => {
-    const slowMs = 1500;
-    const wait = `Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${slowMs})`;
-    const edits: readonly Edit[] = [
-      NEVER_TIMES_OUT,
-      ['this.isMajority(copies)', 'copies > 1'],
-      [
-        'onMessage(from: number, m: Message) {',
-        `onMessage(from, m) {
-        if (this.io.id > 2 && m.entries?.length > 0) ${wait};`,
-      ],
-    ];
+  test('keeps the logs as they were, although more messages are due', async () => {
+    const edits: readonly Edit[] = [NEVER_TIMES_OUT, ['this.isMajority(copies)', 'copies > 1']];
     const lab = await SteppedLab.startEdited(edits, 'reference.ts', 'atViolation');
     await lab.run('timeout n1');
     await lab.waitFor('n1 leads', ({ leader }) => leader === 1);
-    await lab.run('set x 1');
+    await lab.run('slow n1>n3 6ms', 'slow n1>n4 6ms', 'slow n1>n5 6ms', 'set x 1');
     await lab.waitFor('the cluster pauses', ({ isPaused }) => isPaused);
 
-    await sleep(slowMs + 500);
     expect(lab.view.violation?.text).toContain('2 of 5');
     expect(lab.view.nodes.map(({ lastIndex }) => lastIndex)).toEqual([1, 1, 0, 0, 0]);
     await lab.run('run until copies 5');

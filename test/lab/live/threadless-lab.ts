@@ -1,9 +1,10 @@
-/** Runs the monitor of `lab run` in a pause, with its nodes in the test's own thread. */
+/** Runs the monitor of `lab run`, which begins in a pause, with its nodes in the test's own thread. */
 
 import { expect } from 'vitest';
+import type { EventLine } from '../../../src/dashboard/state/dashboard-state.ts';
 import { Monitor, type Threads } from '../../../src/lab/live/monitor.ts';
 import { NodeRunner, type StepReport } from '../../../src/lab/live/node-runner.ts';
-import type { Control, Inspection, LiveView, MonitorInput } from '../../../src/lab/live/protocol.ts';
+import type { Control, ControlResult, LiveView } from '../../../src/lab/live/protocol.ts';
 import { findRoutine } from '../../../src/lab/live/routine.ts';
 import { StepDiagram } from '../../../src/lab/live/step-diagram.ts';
 import type { NodeEvent } from '../../../src/lab/protocol.ts';
@@ -42,9 +43,11 @@ class FakeThreads implements Threads {
 
 export class ThreadlessLab {
   readonly diagram = new StepDiagram();
+  readonly events: EventLine[] = [];
   view: LiveView;
   readonly #monitor: Monitor;
-  #onResult: (() => void) | undefined;
+  readonly #results = new Map<number, ControlResult>();
+  #controlCount = 0;
 
   constructor(path: string, nodeCount = 5) {
     const nodeIds = Array.from({ length: nodeCount }, (_, i) => i + 1);
@@ -55,12 +58,13 @@ export class ThreadlessLab {
       directory: '',
       pauseMode: 'atStart',
       seed: '',
+      isHeld: false,
       nodeIds,
-      optionalStages: [],
+      optionalStages: threads.runner.optionalStages,
       routine,
     } as const;
     this.#monitor = new Monitor(config, threads, {
-      onResult: () => this.#onResult?.(),
+      onNews: () => this.update(),
       onFailure: ({ message }) => expect.fail(message),
     });
     this.view = this.#monitor.takeUpdate().view;
@@ -71,17 +75,25 @@ export class ThreadlessLab {
   }
 
   /** Resolves with the response, once `view` and `diagram` show the result. */
-  async control(control: Control | Inspection): Promise<string> {
-    return await this.#send({ kind: 'control', id: 0, control });
+  async control(control: Control): Promise<string> {
+    const id = ++this.#controlCount;
+    await this.#monitor.receive({ id, control });
+    return this.#results.get(id)?.text ?? '';
+  }
+
+  /** Makes the moves one after the other, and resolves with the last response. */
+  async run(...commands: readonly string[]): Promise<string> {
+    let text = '';
+    for (const command of commands) text = await this.control({ kind: 'make', move: { command } });
+    return text;
   }
 
   async step(count = 1): Promise<string> {
-    for (let i = 1; i < count; i++) await this.control({ kind: 'step' });
-    return await this.control({ kind: 'step' });
+    return await this.run(...Array.from({ length: count }, () => 'step'));
   }
 
   async runUntil(condition: string, limitMs = 10_000): Promise<string> {
-    return await this.control({ kind: 'runUntil', condition, limitMs });
+    return await this.run(`run until ${condition} within ${limitMs}ms`);
   }
 
   /** Lets this much of the cluster's time pass. */
@@ -90,7 +102,7 @@ export class ThreadlessLab {
   }
 
   async timeOut(node: number): Promise<string> {
-    return await this.control({ kind: 'timeout', node });
+    return await this.run(`timeout n${node}`);
   }
 
   async elect(node: number): Promise<void> {
@@ -99,40 +111,19 @@ export class ThreadlessLab {
     await this.runFor(30);
   }
 
-  async submit(command: string): Promise<void> {
-    await this.#send({ kind: 'command', command, node: this.view.leader });
-  }
-
-  /** Cuts exactly these links, each in one direction. */
-  cut(...links: readonly (readonly [from: number, to: number])[]): void {
-    const faultyLinks = links.map(([from, to]) => ({ from, to, blocked: true, loss: 0, delayMs: 0 }));
-    this.#monitor.receive({ kind: 'links', faultyLinks, node: 0, text: 'the links change' });
-  }
-
-  restart(node: number): void {
-    this.#monitor.receive({ kind: 'act', action: 'restart', node });
-  }
-
-  async offerSnapshot(node: number): Promise<void> {
-    await this.#send({ kind: 'snapshot', node });
-  }
-
   /** Lists the rows of the diagram, one on each line. */
   get text(): string {
     const { rows } = this.diagram.read();
     return rows.map((row) => `${row.atMs === Infinity ? 'next ' : ''}${formatRow(row)}`).join('\n');
   }
 
-  async #send(input: MonitorInput): Promise<string> {
-    // As in the real process, the nodes have started before the first input.
-    await Promise.resolve();
-    await new Promise<void>((resolve) => {
-      this.#onResult = resolve;
-      this.#monitor.receive(input);
-    });
-    const { view, traffic, results } = this.#monitor.takeUpdate();
+  /** Brings `view`, `diagram` and `events` up to date. */
+  update(): LiveView {
+    const { view, traffic, results, events } = this.#monitor.takeUpdate();
     this.view = view;
     this.diagram.update(traffic);
-    return results[0]?.text ?? '';
+    this.events.push(...events);
+    for (const result of results) this.#results.set(result.id, result);
+    return view;
   }
 }
