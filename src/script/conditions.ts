@@ -42,6 +42,13 @@ export interface Condition {
    */
   readonly findEvidence: (context: ConditionContext) => string | undefined;
   /**
+   * Says why nobody can tell now whether the condition holds, in the form of a mismatch. A script then accepts neither
+   * the condition nor its denial.
+   */
+  readonly findObstacle: (context: ConditionContext) => string | undefined;
+  /** The value that a condition such as `x = 1` expects. */
+  readonly value?: string;
+  /**
    * The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader.
    */
   readonly read?: { readonly node: number; readonly query: KeyspaceQuery };
@@ -92,6 +99,8 @@ interface ConditionDefinition extends Pick<Condition, 'needsTrace' | 'needsStore
   readonly check: Check;
   /** See {@link Condition.findEvidence}. By default the evidence is the text of the condition. */
   readonly findEvidence?: (context: ConditionContext) => string | undefined;
+  /** See {@link Condition.findObstacle}. The nodes that the condition names are known to exist. */
+  readonly findObstacle?: (context: ConditionContext, a: number) => string | undefined;
 }
 
 /**
@@ -150,6 +159,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'copies 3',
     description: '3 servers have the last write',
+    findObstacle: findMissingWrite,
     check({ view, requests }, expected) {
       const write = requests?.at(-1)?.write;
       const count = write === undefined ? 0 : listNodesWithWrite(write, view.nodes).length;
@@ -159,6 +169,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'lost',
     description: 'the last write is no longer in any log',
+    findObstacle: findMissingWrite,
     check({ requests }) {
       const outcome = requests?.at(-1)?.write?.outcome;
       if (outcome === undefined) return 'no write in any log';
@@ -169,12 +180,22 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'equal',
     description: 'all running servers have the same log',
+    findObstacle({ view: { nodes } }) {
+      if (nodes.some(({ state }) => state === 'starting')) return describeLogDifference(nodes);
+      return nodes.some(({ state }) => state === 'running') ? undefined : 'no running node';
+    },
     check: ({ view }) => describeLogDifference(view.nodes),
   },
   {
     syntax: 'history',
     description: 'all answers are linearizable',
     needsStore: true,
+    findObstacle({ getHistoryStatus }) {
+      const { violation, uncheckableKeys } = getHistoryStatus();
+      if (violation !== undefined || uncheckableKeys.length === 0) return undefined;
+      const causes = '"expire" or an unfinished "reset" may have deleted it, or too many requests overlapped';
+      return `answers about ${uncheckableKeys[0]} that cannot be checked: ${causes}`;
+    },
     check: ({ getHistoryStatus }) =>
       getHistoryStatus()
         .violation?.lines.map(({ text }) => text)
@@ -200,15 +221,27 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   ),
   defineNodeCondition('candidate n1', 'n1 is a candidate', ({ role }) => role === 'candidate'),
   defineNodeCondition('follower n1', 'n1 is a follower', ({ role }) => role === 'follower'),
-  defineNodeCondition('n1 in term 4', 'n1 has reached term 4', (raft, term) => raft.term >= term),
-  defineNodeCondition(
+  defineReadingCondition('n1 in term 4', 'n1 has reached term 4', (raft, term) => raft.term >= term),
+  defineReadingCondition(
     'n2 voted for n1',
     'n2 has voted for n1 in its current term',
     ({ vote }, candidate) => vote === candidate,
   ),
-  defineNodeCondition('n1 committed 2', 'the commitIndex of n1 has reached 2', ({ commit }, index) => commit >= index),
-  defineNodeCondition('n1 applied 2', 'the lastApplied of n1 has reached 2', ({ applied }, index) => applied >= index),
-  defineNodeCondition('snapshot on n3', 'a snapshot has replaced the start of the log of n3', ({ first }) => first > 1),
+  defineReadingCondition(
+    'n1 committed 2',
+    'the commitIndex of n1 has reached 2',
+    ({ commit }, index) => commit >= index,
+  ),
+  defineReadingCondition(
+    'n1 applied 2',
+    'the lastApplied of n1 has reached 2',
+    ({ applied }, index) => applied >= index,
+  ),
+  defineReadingCondition(
+    'snapshot on n3',
+    'a snapshot has replaced the start of the log of n3',
+    ({ first }) => first > 1,
+  ),
   {
     syntax: 'n1 crashed',
     description: 'n1 is down',
@@ -263,20 +296,24 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'write committed',
     description: 'the last write is committed',
+    findObstacle: findMissingWrite,
     check({ requests }) {
       const { write, status } = requests?.at(-1) ?? {};
       return write && (write.outcome === 'committed' || status === 'ok') ? undefined : 'no committed write';
     },
   },
-  defineEvidenceCondition('any write lost', 'a write has left all logs', 'no such write', ({ requests }) =>
-    requests?.some(({ write }) => write?.outcome === 'dropped') === true ? 'a write has left all logs' : undefined,
-  ),
+  {
+    ...defineEvidenceCondition('any write lost', 'a write has left all logs', 'no such write', (context) =>
+      hasLostWrite(context) ? 'a write has left all logs' : undefined,
+    ),
+    findObstacle: (context) => (hasLostWrite(context) ? undefined : findUntrackedWrite(context)),
+  },
   {
     syntax: 'unknown write committed',
     description: 'a write is committed, although its client got no response',
     needsStore: true,
-    check: ({ requests = [] }) =>
-      requests.some(({ status, write }) => status === 'unknown' && write?.outcome === 'committed') ? undefined : 'none',
+    findObstacle: (context) => (hasCommittedUnknownWrite(context) ? undefined : findUntrackedWrite(context)),
+    check: (context) => (hasCommittedUnknownWrite(context) ? undefined : 'none'),
   },
   defineMessageCondition(
     'n1 rejected AppendEntries',
@@ -354,6 +391,13 @@ function defineNodeCondition(
   return { syntax, description, check };
 }
 
+/** Defines a condition on what a node has stored. A node that is down has no role, but it may well have that. */
+function defineReadingCondition(...args: Parameters<typeof defineNodeCondition>): ConditionDefinition {
+  const findObstacle: ConditionDefinition['findObstacle'] = ({ view }, id) =>
+    view.nodes.some((node) => node.id === id && isUp(node) && node.status !== undefined) ? undefined : `n${id} down`;
+  return { ...defineNodeCondition(...args), findObstacle };
+}
+
 /** Defines a condition on the leader's configuration. */
 function defineMembersCondition(
   syntax: string,
@@ -365,6 +409,7 @@ function defineMembersCondition(
     syntax,
     description,
     needsStore: true,
+    findObstacle: ({ view }) => (view.leader === 0 ? 'no leader' : undefined),
     check: (context, argument) =>
       context.view.leader === 0 ? 'no leader' : check(context, context.view.leader, argument, 0),
   };
@@ -383,6 +428,35 @@ function defineMessageCondition(
       ? undefined
       : 'no such message';
   return { syntax, description, check, needsTrace: true };
+}
+
+function findMissingNode({ view }: ConditionContext, nodeIds: readonly number[]): string | undefined {
+  const missingId = nodeIds.find((id) => !view.nodes.some((node) => node.id === id));
+  return missingId === undefined ? undefined : `no node n${missingId}`;
+}
+
+function findMissingRequest({ requests = [] }: ConditionContext): string | undefined {
+  return requests.length === 0 ? 'no request' : undefined;
+}
+
+function findMissingWrite(context: ConditionContext): string | undefined {
+  if (context.requests?.at(-1)?.write !== undefined) return undefined;
+  return findMissingRequest(context) ?? 'that the last request is no write';
+}
+
+/** Only the last request looks for its entries, so an earlier write that had none by then may have met any fate. */
+function findUntrackedWrite({ requests = [] }: ConditionContext): string | undefined {
+  const openRequests = requests.slice(0, -1).filter(({ status }) => status === 'waiting' || status === 'unknown');
+  const isUntracked = openRequests.some(({ write }) => write !== undefined && write.outcome === undefined);
+  return isUntracked ? 'a write that was not seen in a log before the next request' : undefined;
+}
+
+function hasLostWrite({ requests = [] }: ConditionContext): boolean {
+  return requests.some(({ write }) => write?.outcome === 'dropped');
+}
+
+function hasCommittedUnknownWrite({ requests = [] }: ConditionContext): boolean {
+  return requests.some(({ status, write }) => status === 'unknown' && write?.outcome === 'committed');
 }
 
 function findHighestTerm({ nodes }: ObservedView): number {
@@ -440,13 +514,14 @@ function defineRequestStatusCondition(syntax: RequestStatus, description: string
     syntax,
     description,
     needsStore: true,
+    findObstacle: findMissingRequest,
     check: ({ requests }) =>
       requests?.at(-1)?.status === syntax ? undefined : (requests?.at(-1)?.status ?? 'no request'),
   };
 }
 
 /** The syntax and description of every condition. */
-export const CONDITIONS: readonly Omit<ConditionDefinition, 'check' | 'findEvidence'>[] = [
+export const CONDITIONS: readonly Omit<ConditionDefinition, 'check' | 'findEvidence' | 'findObstacle'>[] = [
   ...DEFINITIONS,
   { syntax: 'x = 1', description: 'the leader has this value; add "on n1" to check n1' },
   { syntax: 'not leader n1', description: 'the condition after "not" does not hold' },
@@ -487,14 +562,16 @@ export function parseCondition(text: string): Condition | undefined {
   );
   const nodeIds = Array.from(normalizedText.matchAll(/\bn(\d+)/g), ([, id]) => Number(id));
   const { syntax, needsTrace, needsStore } = definition;
-  return { ...condition, syntax, nodeIds, needsTrace, needsStore };
+  const findObstacle: Condition['findObstacle'] = (context) =>
+    findMissingNode(context, nodeIds) ?? definition.findObstacle?.(context, a);
+  return { ...condition, findObstacle, syntax, nodeIds, needsTrace, needsStore };
 }
 
 function createCondition(
   texts: Pick<Condition, 'text' | 'description'>,
   findMismatch: Condition['findMismatch'],
   findCustomEvidence?: ConditionDefinition['findEvidence'],
-): Omit<Condition, 'syntax' | 'nodeIds'> {
+): Omit<Condition, 'syntax' | 'nodeIds' | 'findObstacle'> {
   const findEvidence =
     findCustomEvidence ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
   return { ...texts, findMismatch, findEvidence };
@@ -511,27 +588,40 @@ function listCandidates({ nodes }: ObservedView): readonly { readonly id: number
   );
 }
 
+/** Why a value cannot be read, or how it differs. Both are missing if the value is the expected one. */
+interface ValueComparison {
+  readonly obstacle?: string;
+  readonly mismatch?: string;
+}
+
 /** @param node the node to check, or 0 for the leader */
 function createValueCondition(key: string, value: string, node: number): Condition {
   const query = { keys: [textToLatin1(key)], needsWholeValues: true };
-  const findMismatch: Condition['findMismatch'] = ({ view: { nodes, leader }, readKeyspace }) => {
+  const nodeIds = node === 0 ? [] : [node];
+  const compare = ({ view: { nodes, leader }, readKeyspace }: ConditionContext): ValueComparison => {
     const id = node === 0 ? leader : node;
-    if (id === 0) return 'no leader';
+    if (id === 0) return { obstacle: 'no leader' };
     // A real node may have moved on, so the store is read at the revision that the view shows.
     const revision = nodes.find((each) => each.id === id)?.status?.revision;
     const page = revision === undefined ? undefined : readKeyspace(id, { ...query, revision });
-    if (page === undefined) return `no readable store on n${id}`;
+    if (page === undefined) return { obstacle: `no readable store on n${id}` };
     const actualValue = page.values[0]?.text;
-    if (actualValue === value) return undefined;
-    return actualValue === undefined ? `no ${key} on n${id}` : `${key} = ${actualValue} on n${id}`;
+    if (actualValue === value) return {};
+    return { mismatch: actualValue === undefined ? `no ${key} on n${id}` : `${key} = ${actualValue} on n${id}` };
+  };
+  const findMismatch: Condition['findMismatch'] = (context) => {
+    const { obstacle, mismatch } = compare(context);
+    return obstacle ?? mismatch;
   };
   const text = `${key} = ${value}${node === 0 ? '' : ` on n${node}`}`;
   const description = `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}`;
   return {
     ...createCondition({ text, description }, findMismatch),
+    findObstacle: (context) => findMissingNode(context, nodeIds) ?? compare(context).obstacle,
     syntax: 'x = 1',
+    value,
     read: { node, query },
-    nodeIds: node === 0 ? [] : [node],
+    nodeIds,
   };
 }
 

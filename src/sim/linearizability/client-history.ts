@@ -90,9 +90,12 @@ export class ClientHistory implements History {
   #historyClock = new HistoryClock();
   /** The history of each key, least recently used first. */
   readonly #keyHistories = new Map<string, KeyHistory>();
-  readonly #uncheckableKeys = new Set<string>();
+  #uncheckableKeys = new Set<string>();
   /** Whether every write was recorded. If not, an apparent violation may be caused by a missing write. */
   #hasAllWrites = true;
+  /** The number of resets under way, and the keys that were uncheckable before the first of them. */
+  #resets: { count: number; readonly uncheckableKeys: readonly string[] } | undefined;
+  #completedResetCount = 0;
   #responseCount = 0;
   #violation: Explanation | undefined;
 
@@ -125,6 +128,32 @@ export class ClientHistory implements History {
     this.#hasAllWrites = false;
   }
 
+  /**
+   * Runs `reset`, which deletes all keys at unknown moments and ends the writes that were given up. A new history
+   * begins if it succeeds. What the earlier responses have shown is kept.
+   */
+  async recordReset(reset: () => Promise<void>): Promise<void> {
+    const resets = (this.#resets ??= { count: 0, uncheckableKeys: this.status.uncheckableKeys });
+    if (resets.count === 0) for (const history of this.#keyHistories.values()) history.endedOperations = [];
+    resets.count += 1;
+    this.#hasAllWrites = false;
+    try {
+      await reset();
+    } finally {
+      resets.count -= 1;
+      if (resets.count === 0) this.#resets = undefined;
+    }
+    if (resets.count > 0) return;
+
+    // A write that was given up during the reset may still take effect.
+    for (const history of this.#keyHistories.values()) {
+      history.endedOperations = history.endedOperations.filter(({ outcome }) => outcome === 'unknown');
+    }
+    this.#uncheckableKeys = new Set(resets.uncheckableKeys);
+    this.#hasAllWrites = true;
+    this.#completedResetCount += 1;
+  }
+
   /** Records a request that is about to be sent. */
   begin(source: RequestSource, step: Step): RecordedRequest {
     const action = shortenStep(step);
@@ -136,10 +165,15 @@ export class ClientHistory implements History {
     history.pendingOperations.add(pendingOperation);
     history.isChecked = false;
 
+    const resetCountAtStart = this.#completedResetCount;
     return {
-      end: (outcome, completedStep) => {
+      end: (reportedOutcome, reportedStep) => {
         history.pendingOperations.delete(pendingOperation);
-        if (outcome !== 'unknown') this.#responseCount += 1;
+        if (reportedOutcome !== 'unknown') this.#responseCount += 1;
+        // A response that arrives after a reset may tell of the store before it.
+        const isOutdated = reportedOutcome === 'ok' && resetCountAtStart !== this.#completedResetCount;
+        const outcome = isOutdated ? 'unknown' : reportedOutcome;
+        const completedStep = isOutdated ? step : reportedStep;
         const end = outcome === 'ok' ? this.#historyClock.createTimestamp(this.#clock.nowMs()) : undefined;
 
         // A request without effect, or a read without a response, does not constrain the order.

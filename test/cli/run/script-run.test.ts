@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
-async function runScript(script: string, ...options: readonly string[]): Promise<CommandResult> {
+async function runScript(script: string | Uint8Array, ...options: readonly string[]): Promise<CommandResult> {
   return await runInProcess(['demo', '--nodes', '3', '--seed', '1', '--script', '-', ...options], {
     stdin: script,
   });
@@ -27,6 +27,8 @@ test('--json prints an object for each command, each event and the result', asyn
 
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
+  ['run 1s\nexpect not violated', [], /-, line 2: "not violated" is about the past/],
+  [Buffer.from('run 1s\r\nset name Müller', 'latin1'), [], /-, line 2: This line is not UTF-8/],
   ['crash n1', ['--client-port', '9001'], /'--script <FILE>' cannot be used with option '--client-port/],
 ])('usage errors exit with 64 before anything runs: %j %j', async (script, options, message) => {
   const { code, out, err } = await runScript(script, ...options);
