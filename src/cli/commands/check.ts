@@ -34,7 +34,7 @@ const KILLED_TEXT =
 const DESCRIPTION = joinParagraphs([
   'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
   'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
-  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget or the memory.',
+  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read or has no operation, 3 undecided within the budget or the memory.',
 ]);
 
 const EXAMPLES = {

@@ -8,12 +8,19 @@ import { unreachable } from '../../lib/assert.ts';
 import { formatTable, formatCount } from '../../lib/units.ts';
 import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { ExplanationLine } from '../../sim/linearizability/explanation.ts';
-import { formatOperation, HistoryError, HistoryReader, type Operation } from '../../sim/linearizability/history.ts';
+import {
+  formatOperation,
+  HistoryError,
+  HistoryReader,
+  listSteps,
+  type Operation,
+} from '../../sim/linearizability/history.ts';
 
 const EXPLANATION_LINES_MAX = 40;
 const KEYS_SHOWN_MAX = 8;
 /** The progress of the search is sent at most this often, because a history can have a million keys. */
 const PROGRESS_MESSAGES_MAX = 1000;
+const EMPTY_TEXT = 'Cannot check history: it has no operation on any key. Has its recording failed?';
 
 export interface Verdict {
   readonly kind: CheckResult['kind'];
@@ -40,7 +47,7 @@ export async function runChecker(budgetMs: number, parentPid: number): Promise<v
   }
 }
 
-async function checkInput(budgetMs: number, parentPid: number): Promise<Verdict> {
+async function checkInput(budgetMs: number, parentPid: number): Promise<CheckerMessage> {
   const deadlineMs = performance.now() + budgetMs;
   const reader = new HistoryReader();
   const sendProgress = (text: string): void => send({ kind: 'progress', readCount: reader.operationCount, text });
@@ -50,6 +57,8 @@ async function checkInput(budgetMs: number, parentPid: number): Promise<Verdict>
   }
 
   const history = reader.finish();
+  if (history.every(({ action }) => listSteps(action).length === 0)) return { kind: 'malformed', problem: EMPTY_TEXT };
+
   let reportedCount = 0;
   const result = checkHistory(history, {
     stepsMax: budgetMs === Infinity ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,

@@ -66,7 +66,6 @@ describe('oxide-kv check', () => {
       err: '',
     });
     expect((await runCheck(parseHistoryScript('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
-    expect(await runCheck('')).toEqual({ code: 0, out: 'Linearizable: 0 operations\n', err: '' });
     expect(await runCheck(history, ['--json'])).toEqual({
       code: 0,
       out: '{"result":"linearizable","operations":4}\n',
@@ -208,6 +207,14 @@ describe('oxide-kv check', () => {
     expect(await run(['check', '-', '--budget-ms', '1'], context)).toBe(3);
     expect(context.outSink.text).toMatch(/^Undecided: the time ran out while the history was read/);
   });
+
+  test.each(['', '\ufeff\r\n \n', '{"process":1,"op":"txn","ops":[],"start":"0","end":"1","outcome":"ok"}'])(
+    'rejects the history %j, in which there is nothing to check',
+    async (history) => {
+      const err = 'oxide-kv: Cannot check history: it has no operation on any key. Has its recording failed?\n';
+      expect(await runCheck(history)).toEqual({ code: 2, out: '', err });
+    },
+  );
 
   test('rejects a malformed history, and names the line', async () => {
     const malformedHistory = `${formatHistory(STALE_READ_HISTORY)}\n{"process":1}\n`;
