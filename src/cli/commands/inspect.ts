@@ -10,12 +10,12 @@ import { sanitize } from '../../lib/text.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
-import { convertInspectionToJson, formatInspection } from '../format/inspect-text.ts';
+import { assessValidity, convertInspectionToJson, formatFinding, formatInspection } from '../format/inspect-text.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
 import { createJsonField, readKey } from '../io/data.ts';
 import { formatSafeJson } from '../io/output.ts';
 import { ProgressLine, formatProgressBar } from '../io/progress.ts';
-import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
+import { estimateBytesToRead, inspect, inspectClusterFile, listNodeDirectories } from '../offline/inspect.ts';
 import { openKeyValues } from '../offline/key-values.ts';
 import type { Finding, NodeReport } from '../offline/report.ts';
 import type { DeclaredFlags } from '../options/options.ts';
@@ -31,16 +31,16 @@ const ATTEMPTS_MAX = 3;
 
 const DESCRIPTION = joinParagraphs([
   'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
-  'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
+  'Every byte is read, and all checksums are verified. Damage is reported with its file and offset. --no-verify is a quick look, which skips the contents of snapshots and tables. If it sees no damage, "valid" in the JSON is null. So it is if a running node keeps replacing the files that are being read.',
   'With --keys, damaged parts of tables and snapshots are skipped, and a damaged log is read up to the damage. Each is named, and the exit code is 1. That also happens if a running node replaces a table meanwhile, so use `export` for the keys of a running store.',
-  'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
+  'Exit codes: 0 no damage found, 1 damaged or in another format, 2 not a data directory.',
 ]);
 
 const EXAMPLES = {
   'oxide-kv inspect oxide-kv-data': 'The nodes of `oxide-kv serve`',
   'oxide-kv inspect oxide-kv-data/node-1 --keys user/': 'The keys of all users',
-  'oxide-kv inspect oxide-kv-data/node-1 --verify': 'Verify all checksums',
-  'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'Read the result in a script',
+  'oxide-kv inspect oxide-kv-data/node-1 --no-verify': 'A quick look at a large directory',
+  'oxide-kv inspect /backup/node-1 --json | jq .valid': 'Read the result in a script',
 };
 
 function declareSyntax(command: Command) {
@@ -48,7 +48,8 @@ function declareSyntax(command: Command) {
     .description(DESCRIPTION)
     .addHelpText('after', formatExamples(EXAMPLES))
     .argument('<DIR>')
-    .option('--verify', 'Read every byte')
+    .option('--verify', 'Read every byte (the default)')
+    .option('--no-verify', 'Skip the contents of snapshots and tables')
     .option(
       '--keys <PREFIX>',
       'Instead of the report, print the keys that begin with PREFIX and their newest values as JSON lines; DIR must belong to one node',
@@ -83,12 +84,19 @@ async function runInspect(directory: string, flags: InspectFlags, context: Conte
   const inspections: Inspection[] = [];
   for (const each of paths) inspections.push(await inspectAndPrint(each, flags, context));
 
-  const isValid = inspections.every(({ report }) => report.findings.length === 0);
+  const reports = inspections.map(({ report }) => report);
+  const findings = paths.includes(path) ? [] : inspectClusterFile(path);
+  const valid = assessValidity({
+    findings: [...findings, ...reports.flatMap((report) => report.findings)],
+    verified: reports.every(({ verified }) => verified),
+  });
   if (flags.json) {
     const nodes = inspections.map(({ report, lockHolder }) => convertInspectionToJson(report, lockHolder));
-    context.out.json({ valid: isValid, nodes });
+    context.out.json({ valid, findings, nodes });
+  } else {
+    for (const finding of findings) context.out.line(formatFinding(finding));
   }
-  return isValid ? EXIT.ok : EXIT.failed;
+  return valid === false ? EXIT.failed : EXIT.ok;
 }
 
 async function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: Context): Promise<number> {
@@ -148,7 +156,9 @@ async function inspectAndPrint(path: string, flags: InspectFlags, context: Conte
   }
   if (lockHolder !== undefined) {
     const isRepeated = (finding: Finding): boolean => earlierFindings.some((each) => isDeepStrictEqual(each, finding));
-    report = { ...report, findings: report.findings.filter(isRepeated) };
+    // A finding that is dropped stands for a file that could not be read.
+    const verified = report.verified && report.findings.every(isRepeated);
+    report = { ...report, verified, findings: report.findings.filter(isRepeated) };
   }
 
   progress.clear();
@@ -159,7 +169,7 @@ async function inspectAndPrint(path: string, flags: InspectFlags, context: Conte
 }
 
 function readReport(path: string, flags: InspectFlags, progress: ProgressLine): NodeReport {
-  const options = { path, verify: flags.verify === true };
+  const options = { path, verify: flags.verify !== false };
   const totalBytes = estimateBytesToRead(options);
   const work = inspect(options);
   let doneBytes = 0;

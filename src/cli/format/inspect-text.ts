@@ -5,7 +5,7 @@ import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { encodeJsonBytes } from '../../lib/codec/json-bytes.ts';
 import { formatBytes, formatCount } from '../../lib/units.ts';
 import type { LogPosition } from '../../raft/messages.ts';
-import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from '../offline/report.ts';
+import type { Finding, LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from '../offline/report.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 
@@ -41,11 +41,19 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
     ...report.snapshots.map((snapshot) => `  ${'snapshot'.padEnd(12)}${formatSnapshot(snapshot)}`),
     ...formatTree(report.tree),
     ...report.leftovers.map((name) => `  ${'left over'.padEnd(12)}${name}`),
-    ...report.findings
-      .map(({ file, message }) => (message.includes(file) ? message : `${file}: ${message}`))
-      .map((text) => `  ${'DAMAGE'.padEnd(12)}${text}`),
+    ...report.findings.map((finding) => `  ${formatFinding(finding)}`),
     `  ${formatConclusion(report)}`,
   ];
+}
+
+export function formatFinding({ file, message }: Finding): string {
+  return `${'DAMAGE'.padEnd(12)}${message.includes(file) ? message : `${file}: ${message}`}`;
+}
+
+/** Returns the field `valid` of the JSON. It is null if no damage was seen, but not every byte was read. */
+export function assessValidity({ findings, verified }: Pick<NodeReport, 'findings' | 'verified'>): boolean | null {
+  if (findings.length > 0) return false;
+  return verified ? true : null;
 }
 
 /** Of two nodes, the one whose last entry is more up-to-date has all the committed entries of the other (§5.4.1). */
@@ -67,7 +75,7 @@ export function convertInspectionToJson(report: NodeReport, lockHolder: LockHold
     ...rest,
     ...(tree === undefined ? {} : { tree: { ...tree, levels } }),
     usedBy: lockHolder?.pid ?? null,
-    valid: report.findings.length === 0,
+    valid: assessValidity(report),
   };
 }
 
@@ -140,5 +148,5 @@ function formatKey(key: string): string {
 function formatConclusion({ findings, verified, files, bytes }: NodeReport): string {
   const size = `${formatCount(files, 'file')}, ${formatBytes(bytes)}`;
   if (findings.length > 0) return `Not valid: ${formatCount(findings.length, 'problem')} in ${size}`;
-  return verified ? `Valid: ${size}, every byte read` : `No damage seen in ${size}; --verify reads every byte`;
+  return verified ? `Valid: ${size}, every byte read` : `No damage seen in ${size}, but not every byte was read`;
 }

@@ -4,6 +4,7 @@
  * report.
  */
 
+import { readClusterRecord } from '../../cluster/directory/cluster-metadata.ts';
 import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { COPIED_OVER_PROBLEM, PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
 import { readRefusals } from '../../node/peers/refusal-file.ts';
@@ -19,7 +20,7 @@ import { Findings } from './findings.ts';
 import { type LogContents, inspectLog } from './inspect-log.ts';
 import { inspectSnapshots } from './inspect-snapshots.ts';
 import { inspectTree } from './inspect-tree.ts';
-import type { MembersReport, NodeReport, ReadProgress } from './report.ts';
+import type { Finding, MembersReport, NodeReport, ReadProgress } from './report.ts';
 
 interface InspectOptions {
   /** The file system, which is only read. The default is the real one. */
@@ -44,6 +45,13 @@ export function listNodeDirectories(path: string, fs: FileSystem = new NodeFileS
     return id === undefined ? [] : [Number(id)];
   });
   return ids.toSorted((a, b) => a - b).map((id) => `${path}/node-${id}`);
+}
+
+/** Reads `cluster.json` in the directory of a cluster, without which `serve` starts none of its nodes. */
+export function inspectClusterFile(path: string): readonly Finding[] {
+  const findings = new Findings();
+  findings.tryRead('cluster.json', () => readClusterRecord(new NodeFileSystem(), path));
+  return findings.list;
 }
 
 /** Estimates the number of bytes that {@link inspect} will read. A directory that cannot be listed counts as 0. */
@@ -88,6 +96,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
   const checkpointIndex = tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
   checkNoGap(log, checkpointIndex, findings);
+  const hasData = log.report.hardState !== undefined || checkpointIndex > 0;
+  if (hasData && !fs.exists(`${path}/node.json`)) findings.add('node.json', 'damaged', 'it is missing');
 
   const lacksRestoredData = identity?.restoreId !== undefined && checkpointIndex === 0 && !hasLossRecord(fs, path);
   if (lacksRestoredData && findings.list.length === 0) {

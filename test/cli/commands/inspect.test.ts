@@ -53,12 +53,12 @@ describe('oxide-kv inspect', () => {
 
   test('reports an LSM tree, as text and as JSON', async () => {
     const path = createDirectory('lsm', 'lsm');
-    const { code, out } = await inspect([path]);
+    const { code, out } = await inspect([path, '--no-verify']);
     expect(code).toBe(0);
     expect(out).toContain('  tree        lsm/MANIFEST-000001\n    checkpoint: index 4, term 1, lsm/000002.state');
     expect(out).toMatch(/ {4}L0: 1 table, \d+ B, 3 versions, keys "apple" to "\ufffd", revisions 1 to 3\n/);
-    expect(out).toMatch(/ {2}No damage seen in 9 files, [\d.]+ KiB; --verify reads every byte\n$/);
-    const json = await inspect([path, '--verify', '--json']);
+    expect(out).toMatch(/ {2}No damage seen in 9 files, [\d.]+ KiB, but not every byte was read\n$/);
+    const json = await inspect([path, '--json']);
     expect(json.err).toBe('');
     expect(JSON.parse(json.out)).toMatchObject({
       valid: true,
@@ -94,6 +94,24 @@ describe('oxide-kv inspect', () => {
     });
   });
 
+  test.each([
+    ['memory', 'snapshots', '.jsonl'],
+    ['lsm', 'lsm', '.sst'],
+  ] as const)(
+    'finds damage inside a file of the %s engine, which a quick look leaves open',
+    async (kind, subfolder, suffix) => {
+      const path = createDirectory(`inside-${kind}`, kind);
+      const name = readdirSync(join(path, subfolder)).find((each) => each.endsWith(suffix)) ?? expect.fail('No file');
+      const file = join(path, subfolder, name);
+      writeFileSync(file, readFileSync(file, 'latin1').replace('apple', 'apply'), 'latin1');
+      expect(await inspect([path])).toMatchObject({ code: 1, out: expect.stringContaining('Not valid') });
+
+      const { code, out } = await inspect([path, '--no-verify', '--json']);
+      expect(code).toBe(0);
+      expect(JSON.parse(out)).toMatchObject({ valid: null, nodes: [{ valid: null, verified: false }] });
+    },
+  );
+
   test('reports that a process is using the directory, and treats a partial last record as a write in progress', async () => {
     const path = createDirectory('used');
     writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
@@ -127,14 +145,15 @@ describe('oxide-kv inspect', () => {
       vi.restoreAllMocks();
     });
 
-    expect(await inspect([path, '--verify'])).toMatchObject({ code });
+    expect(await inspect([path])).toMatchObject({ code, out: expect.not.stringContaining('Valid') });
     expect(countAttempts()).toBe(3);
   });
 
   test('shows all nodes of a cluster', async () => {
     const cluster = join(folder, 'cluster');
     mkdirSync(cluster);
-    writeFileSync(join(cluster, 'cluster.json'), '{}');
+    const record = { format: 9, cluster: 'test', nodes: 1, nextId: 3, removed: [1], engine: 'memory' };
+    writeFileSync(join(cluster, 'cluster.json'), JSON.stringify({ ...record, hasCreatedNodes: true }));
     createDirectory('cluster/node-2');
     createDirectory('cluster/node-10');
     const { code, out } = await inspect([`${cluster}/`]);
@@ -142,6 +161,16 @@ describe('oxide-kv inspect', () => {
     expect(out.match(/^Data directory .*$/gm)).toEqual(
       ['node-2', 'node-10'].map((name) => `Data directory ${cluster}/${name}`),
     );
+  });
+
+  test.each([
+    ['a damaged cluster.json', 'cluster.json', (file: string) => writeFileSync(file, '{}')],
+    ['a lost node.json', 'node-1/node.json', (file: string) => rmSync(file)],
+  ])('does not call a cluster with %s valid', async (_, name, damage) => {
+    const path = copyFixture('format-9-lsm');
+    damage(join(path, name));
+    expect(await inspect([path])).toMatchObject({ code: 1, out: expect.stringMatching(/DAMAGE .*\.json/) });
+    expect(JSON.parse((await inspect([path, '--json'])).out)).toMatchObject({ valid: false });
   });
 
   test('exits with 2 if the path is not a data directory', async () => {
