@@ -18,6 +18,12 @@ const BURST_MS = 1;
 const REST_FACTOR = 4;
 /** A task can seem long because the process was paused. A liveness probe must not fail for that reason. */
 const REST_MS_MAX = 100;
+/** The buffers of the system, at both ends of a connection, hold less input than this. */
+const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
+/** A protocol holds fewer requests than this that it has read and not yet begun. */
+const PARSED_REQUESTS_MAX = 1024;
+/** Input that has reached the system is read, and its requests are submitted, within this many turns. */
+export const QUIET_TURNS = 4;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 type Task = () => void;
@@ -29,8 +35,6 @@ interface Scheduler {
 
 /** Runs the tasks of all connections of a server in the order of their arrival, for a limited time in each turn. */
 export class TurnScheduler implements Scheduler {
-  /** The number of turns in which a task has run. */
-  turnCount = 0;
   readonly #nowMs: () => number;
   /** Holds at most one task for each connection. */
   readonly #waitingTasks: Deque<Task> = new Deque(Infinity);
@@ -54,7 +58,6 @@ export class TurnScheduler implements Scheduler {
     const nowMs = this.#nowMs();
     if (this.#turnEndsAtMs !== undefined) return nowMs < this.#turnEndsAtMs;
     this.#turnEndsAtMs = nowMs + TURN_MS;
-    this.turnCount += 1;
     setImmediate(this.#beginTurn);
     return true;
   }
@@ -186,6 +189,35 @@ export class FairSocket extends Duplex {
   scheduleTask(task: Task): void {
     this.#tasks.push(task);
     this.#schedule();
+  }
+
+  /**
+   * Ends when the protocol has processed all that the client has sent so far, whether or not the client keeps sending.
+   * Resume it once in each turn. It yields {@link bytesRead}.
+   */
+  *followQueuedInput(): Generator<number, void> {
+    // The socket reads all that the system has, unless its own buffer becomes full.
+    const endBytesMax = this.bytesRead + QUEUED_BYTES_MAX;
+    let endBytes = this.bytesRead;
+    for (let mayHaveMore = true; mayHaveMore && endBytes < endBytesMax && !this.destroyed;) {
+      const startBytes = this.bytesRead;
+      yield startBytes;
+      endBytes = this.bytesRead + this.#input.length + this.#socket.readableLength;
+      mayHaveMore = endBytes - startBytes >= this.#socket.readableHighWaterMark;
+    }
+
+    // The protocol gets later input only when its tasks for the earlier input are done. HTTP/1.1 begins a request when
+    // the one before has its response, so output counts as work too. But the output of a watch may never end.
+    let responseCount = 0;
+    for (let quietCount = 0; quietCount < QUIET_TURNS && this.bytesRead <= endBytes && !this.destroyed;) {
+      const { bytesWritten } = this;
+      yield this.bytesRead;
+      // A protocol that has stopped reading may hold the rest of its last slice.
+      const hasUnreadInput = this.bytesRead < endBytes || this.isBlocked;
+      const isResponding = !hasUnreadInput && this.bytesWritten > bytesWritten && responseCount < PARSED_REQUESTS_MAX;
+      if (isResponding) responseCount += 1;
+      quietCount = hasUnreadInput || isResponding || this.#isScheduled ? 0 : quietCount + 1;
+    }
   }
 
   override _read(): void {

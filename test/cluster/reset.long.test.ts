@@ -4,9 +4,9 @@
  */
 
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { type Socket, connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
@@ -14,6 +14,7 @@ import { assert } from '../../src/lib/assert.ts';
 import type { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { runInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 import { sendAndReadLines } from '../server/raw-connection.ts';
+import { until } from '../support/until.ts';
 import { sharedCluster } from './support.ts';
 
 type TestedCluster = Pick<ClusterHandle, 'client' | 'isolate' | 'link' | 'node' | 'nodes'>;
@@ -122,6 +123,18 @@ async function readByLines(address: string): Promise<string> {
   return (await sendAndReadLines(getPort(address), lines, 2)).join();
 }
 
+function formatHttpPut(i: number): string {
+  const body = JSON.stringify({ key: btoa(`late/${i}`), value: btoa('1') });
+  return `POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+}
+
+async function openSocket(address: string): Promise<Socket> {
+  const socket = connect(getPort(address), '127.0.0.1');
+  onTestFinished(() => void socket.destroy());
+  await once(socket, 'connect');
+  return socket;
+}
+
 describe('a real cluster with client ports', () => {
   const getCluster = sharedCluster({ clientPorts: true });
 
@@ -153,9 +166,8 @@ describe('a real cluster with client ports', () => {
     const node = cluster.node(id);
     node.freeze();
     for (let i = 0; i < 300; i++) {
-      const body = JSON.stringify({ key: btoa(`late/${i}`), value: btoa('1') });
       const socket = connect(getPort(node.client), '127.0.0.1');
-      socket.end(`POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+      socket.end(formatHttpPut(i));
       await once(socket, 'finish');
       socket.destroy();
     }
@@ -164,6 +176,50 @@ describe('a real cluster with client ports', () => {
     await cluster.reset();
     // Connections are accepted in order, so this write follows all the others.
     await sendAndReadLines(getPort(node.client), '{"Delete":{"key":"last"}}\n');
+    await expectEmptyStore(cluster);
+  });
+
+  test('ends the writes that are queued on one connection, while other connections keep reading', async () => {
+    const cluster = await getCluster();
+    const node = cluster.node(1);
+    for (let i = 0; i < 20; i++) {
+      const reader = await openSocket(node.client);
+      const read = (): boolean => reader.write('{"Get":{"key":"a"}}\n');
+      reader.on('data', read);
+      read();
+    }
+    const writer = await openSocket(node.client);
+    let responses = '';
+    writer.on('data', (chunk) => (responses += String(chunk)));
+
+    node.freeze();
+    const writeCount = 400;
+    const requests = Array.from({ length: writeCount }, (_, i) => formatHttpPut(i));
+    await new Promise((resolve) => writer.write(requests.join(''), resolve));
+    await cluster.reset();
+    await until('each write has a response', () => responses.split('HTTP/1.1 ').length > writeCount);
+    await expectEmptyStore(cluster);
+  });
+
+  test('rejects while writes are queued behind responses that nobody reads', async () => {
+    const cluster = await getCluster();
+    const node = cluster.node(1);
+    await using client = cluster.client();
+    await client.set('a', 'x'.repeat(500_000));
+    const socket = await openSocket(node.client);
+
+    node.freeze();
+    const lines = `${'{"Get":{"key":"a"}}\n'.repeat(2000)}{"Set":{"key":"late","value":"1"}}\n`;
+    await new Promise((resolve) => socket.write(lines, resolve));
+    // The reset of a healthy cluster ends no read, so these responses fill all buffers.
+    node.thaw();
+    await expect(cluster.reset()).rejects.toMatchObject({
+      code: 'unavailable',
+      message: expect.stringContaining('n1 has not ended its queued requests'),
+    });
+
+    socket.destroy();
+    await cluster.reset();
     await expectEmptyStore(cluster);
   });
 });
