@@ -393,9 +393,11 @@ function defineNodeCondition(
 
 /** Defines a condition on what a node has stored. A node that is down has no role, but it may well have that. */
 function defineReadingCondition(...args: Parameters<typeof defineNodeCondition>): ConditionDefinition {
-  const findObstacle: ConditionDefinition['findObstacle'] = ({ view }, id) =>
-    view.nodes.some((node) => node.id === id && isUp(node) && node.status !== undefined) ? undefined : `n${id} down`;
-  return { ...defineNodeCondition(...args), findObstacle };
+  return {
+    ...defineNodeCondition(...args),
+    findObstacle: ({ view }, id) =>
+      view.nodes.some((node) => node.id === id && isUp(node) && node.status !== undefined) ? undefined : `n${id} down`,
+  };
 }
 
 /** Defines a condition on the leader's configuration. */

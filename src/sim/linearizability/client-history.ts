@@ -84,6 +84,15 @@ interface KeyHistory {
   isChecked: boolean;
 }
 
+/** The resets that are under way. */
+interface PendingResets {
+  count: number;
+  /** The keys that were uncheckable before the first of these resets. */
+  readonly uncheckableKeys: readonly string[];
+  /** Whether a disk was wiped meanwhile, so that a missing key may have been lost instead of deleted. */
+  hasWipe?: true;
+}
+
 /** The combined history of all clients that record their requests here. */
 export class ClientHistory implements History {
   readonly #clock: Pick<Clock, 'nowMs'>;
@@ -93,8 +102,7 @@ export class ClientHistory implements History {
   #uncheckableKeys = new Set<string>();
   /** Whether every write was recorded. If not, an apparent violation may be caused by a missing write. */
   #hasAllWrites = true;
-  /** The number of resets under way, and the keys that were uncheckable before the first of them. */
-  #resets: { count: number; readonly uncheckableKeys: readonly string[] } | undefined;
+  #resets: PendingResets | undefined;
   #completedResetCount = 0;
   #responseCount = 0;
   #violation: Explanation | undefined;
@@ -128,6 +136,11 @@ export class ClientHistory implements History {
     this.#hasAllWrites = false;
   }
 
+  /** Must be called when a disk is wiped, if resets are recorded. */
+  noteWipe(): void {
+    if (this.#resets !== undefined) this.#resets.hasWipe = true;
+  }
+
   /**
    * Runs `reset`, which deletes all keys at unknown moments and ends the writes that were given up. A new history
    * begins if it succeeds. What the earlier responses have shown is kept.
@@ -145,11 +158,11 @@ export class ClientHistory implements History {
     }
     if (resets.count > 0) return;
 
+    this.#uncheckableKeys = new Set(resets.hasWipe ? this.status.uncheckableKeys : resets.uncheckableKeys);
     // A write that was given up during the reset may still take effect.
     for (const history of this.#keyHistories.values()) {
       history.endedOperations = history.endedOperations.filter(({ outcome }) => outcome === 'unknown');
     }
-    this.#uncheckableKeys = new Set(resets.uncheckableKeys);
     this.#hasAllWrites = true;
     this.#completedResetCount += 1;
   }
