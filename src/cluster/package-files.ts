@@ -2,18 +2,17 @@
 
 import { pathToFileURL } from 'node:url';
 
-/** Some CommonJS bundles have no `import.meta.url`. */
-const meta: Partial<ImportMeta> = import.meta;
-
 /**
- * Lists the paths at which this code may be. webpack replaces `import.meta.url` with the path at the time of the build,
- * so the stack comes first. But the stack names no file if the code runs in `eval`, as in a build for development.
+ * The ways to learn where this code is, each of which fails in some bundles. webpack replaces `import.meta.url` with
+ * the path at the time of the build, so the stack comes first. But the stack names no file if the code runs in `eval`,
+ * as in a build for development.
  */
-function listOwnPaths(): readonly string[] {
-  const [callSite] = process.getBuiltinModule('node:util').getCallSites(1, { sourceMap: false });
-  const paths = [callSite?.scriptName, meta.url, typeof __filename === 'string' ? __filename : undefined];
-  return paths.filter((path) => path !== undefined);
-}
+const LOCATORS: readonly (() => string | undefined)[] = [
+  () => process.getBuiltinModule('node:util').getCallSites(1, { sourceMap: false })[0]?.scriptName,
+  () => import.meta.url,
+  () => __filename,
+  () => process.argv[1],
+];
 
 /**
  * Resolves an import specifier to a URL. It avoids `import.meta.resolve`, which does not work in Vitest for a linked
@@ -22,11 +21,11 @@ function listOwnPaths(): readonly string[] {
 export function resolvePackageFile(name: string): URL {
   // The bundler of a user's program would rewrite calls of an imported `createRequire`.
   const { createRequire } = process.getBuiltinModule('node:module');
-  const lookups = listOwnPaths().flatMap((path) => [
-    () => createRequire(path).resolve(name),
+  const lookups = LOCATORS.flatMap((locate) => {
+    const resolve = (specifier: string): string => createRequire(locate() ?? '').resolve(specifier);
     // If this code was bundled into another package, the file is in the installed oxide-kv package.
-    () => createRequire(createRequire(path).resolve('oxide-kv/package.json')).resolve(name),
-  ]);
+    return [() => resolve(name), () => createRequire(resolve('oxide-kv/package.json')).resolve(name)];
+  });
 
   const errors: unknown[] = [];
   for (const lookUp of lookups) {
