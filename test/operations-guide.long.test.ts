@@ -154,6 +154,16 @@ test('every section about an emergency has a block that is run here', () => {
   expect(sections.filter((section) => !/```sh \w/.test(section))).toEqual([]);
 });
 
+test('a store keeps its keys when it changes its engine', requireLinux('bash'), async () => {
+  const data = await startStore();
+  await runShell(readBlock('change-engine'));
+
+  const port = firstPort + 10;
+  await runWithServers(`${readBlock('serve', port).trim()} --data big-data`);
+  expect(await readData(`127.0.0.1:${port}`)).toEqual(data);
+  expect(readdirSync(join(folder, 'big-data', 'node-1'))).toContain('lsm');
+});
+
 function runOnMachine(id: number, script: string): Promise<string> {
   return runShell(`export OXIDE_KV_ENDPOINT=127.0.0.1:${firstPort + id - 1}\n${script}`);
 }
