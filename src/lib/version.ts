@@ -1,5 +1,5 @@
 /** The version of this package, for programs that cannot read package.json. A test checks that the two agree. */
-export const VERSION = '0.2.0';
+export const VERSION = '0.3.0';
 
 /** The etcd version that is reported to clients, which use it to choose features. */
 export const ETCD_VERSION = '3.5.21';
