@@ -6,9 +6,9 @@ export const LANGUAGES_TEXT = '.ts or .js for TypeScript or JavaScript, .py for 
 
 /** Returns the language that the extension of a file stands for, or undefined if the lab does not take it. */
 export function findLanguage(path: string): Language | undefined {
-  if (/\.[cm]?[jt]s$/.test(path)) return 'typescript';
-  if (path.endsWith('.py')) return 'python';
-  return path.endsWith('.go') ? 'go' : undefined;
+  if (/\.[cm]?[jt]s$/i.test(path)) return 'typescript';
+  if (/\.py$/i.test(path)) return 'python';
+  return /\.go$/i.test(path) ? 'go' : undefined;
 }
 
 /** Whether a node is compiled first, and then runs behind an adapter, in a process of its own. */

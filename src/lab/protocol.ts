@@ -76,6 +76,12 @@ export interface CodeError {
   readonly remedy?: string;
   /** Whether the error takes long to repeat, because a watchdog had to end the node's process. */
   readonly isSlow?: boolean;
+  /** Whether a timer has ended an event. A machine that stalls can cause that too. */
+  readonly isTimeout?: boolean;
+  /** Whether a file cannot be parsed, compiled or imported. */
+  readonly isLoadFailure?: boolean;
+  /** The file that an import has asked for, if the lab has refused it because of where it lies. */
+  readonly refusedPath?: string;
   readonly location?: { readonly file: string; readonly line: number; readonly source: string };
   /** The fields of the node's object at the time of the error, with each value formatted as a short string. */
   readonly fields?: Readonly<Record<string, string>>;
@@ -117,6 +123,7 @@ export interface StudentProgram {
 export type Stage = (typeof STAGES)[number];
 export const REQUIRED_STAGES = [1, 2, 3, 4] as const;
 export const STAGES = [1, 2, 3, 4, 5, 6] as const;
+export const SEED_MAX = 999_999_999;
 
 /** A message of a failing run. Its id is unique in the run. */
 export interface SentMessage {

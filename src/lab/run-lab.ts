@@ -57,11 +57,13 @@ const EVENT_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
   remedy: 'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
+  isTimeout: true,
 };
 const ADAPTER_SILENCE_ERROR: CodeError = {
   kind: 'lab',
   message: `The process that runs the node has not answered for ${ADAPTER_SILENCE_SECONDS_MAX} seconds.`,
   remedy: 'It may have been suspended, or the machine may be overloaded. Run the command again.',
+  isTimeout: true,
 };
 
 /** How long a worker may be silent, the error if it is silent for longer, and the CPU time that it may use in all. */

@@ -8,11 +8,12 @@ import type { CodeError } from '../protocol.ts';
 
 /** An error as an adapter or its check of the rules writes it. After the last three kinds, the process ends. */
 export interface ErrorReport {
-  readonly kind: 'syntax' | 'convention' | 'exception' | 'recursion' | 'loop' | 'blocked' | 'memory';
+  readonly kind: 'syntax' | 'import' | 'convention' | 'exception' | 'recursion' | 'loop' | 'blocked' | 'memory';
   /** Any text that names lines as `student/FILE:LINE`, innermost first. The folder `student` has the compiled copies. */
   readonly trace: string;
   readonly message?: string;
   readonly remedy?: string;
+  readonly refusedPath?: string;
   readonly fields?: Readonly<Record<string, string>>;
 }
 
@@ -20,6 +21,7 @@ export interface ErrorReport {
 export type SourceFiles = readonly (readonly [path: string, text: string])[];
 
 const WAITING_REMEDY = 'A node cannot wait: a reply or a timer arrives in a later call.';
+const TIMEOUT = { kind: 'limit', isSlow: true, isTimeout: true } as const;
 
 /** Returns the lines of a trace that are in the student's files. */
 export function locateTrace(trace: string, files: SourceFiles): readonly Location[] {
@@ -29,18 +31,28 @@ export function locateTrace(trace: string, files: SourceFiles): readonly Locatio
   const frames = trace.matchAll(/^.{0,500}\bstudent[\\/](.{1,200}?\.\w+)(?::|", line )(\d+)/gm);
   return [...frames].flatMap(([, name = '', line]) => {
     const path = join(dirname(entryPath), name);
-    return textByPath.has(path) ? [lines.locate(path, Number(line))] : [];
+    if (textByPath.has(path)) return [lines.locate(path, Number(line))];
+    // The copy of a file such as RAFT.GO has an extension in small letters, because Go demands that.
+    return path.toLowerCase() === entryPath.toLowerCase() ? [lines.locate(entryPath, Number(line))] : [];
   });
 }
 
-function describeError({ kind, message = '', remedy = '' }: ErrorReport, stack: readonly Location[]): CodeError {
+function describeError(report: ErrorReport, stack: readonly Location[]): CodeError {
+  const { kind, message = '', remedy = '', refusedPath } = report;
   switch (kind) {
     case 'syntax':
+    case 'import':
+      return {
+        kind: kind === 'import' ? 'convention' : kind,
+        message: truncateAndSanitize(message),
+        ...(remedy && { remedy: truncateAndSanitize(remedy) }),
+        ...(refusedPath && { refusedPath }),
+        isLoadFailure: true,
+      };
     case 'convention':
     case 'exception': {
-      // The innermost line is often in a small helper, and the mistake in one of its callers. A compiler's further
-      // lines are not callers.
-      const callers = (kind === 'syntax' ? [] : stack.slice(1, 4)).map(({ file, line }) => `${file}:${line}`);
+      // The innermost line is often in a small helper, and the mistake in one of its callers.
+      const callers = stack.slice(1, 4).map(({ file, line }) => `${file}:${line}`);
       const callersText = callers.length > 0 ? `This line was called from ${callers.join(', from ')}.` : '';
       const advice = truncateAndSanitize(`${callersText} ${remedy}`.trim());
       return { kind, message: truncateAndSanitize(message), ...(advice && { remedy: advice }) };
@@ -49,11 +61,11 @@ function describeError({ kind, message = '', remedy = '' }: ErrorReport, stack: 
       return explainRecursion(stack);
     case 'loop': {
       const loopRemedy = `Check the condition of the loop around this line. ${WAITING_REMEDY}`;
-      return { kind: 'limit', message: 'The node seems to be in an endless loop.', remedy: loopRemedy, isSlow: true };
+      return { ...TIMEOUT, message: 'The node seems to be in an endless loop.', remedy: loopRemedy };
     }
     case 'blocked': {
       const text = 'The node waits for ever, for a lock, a channel or a queue.';
-      return { kind: 'limit', message: text, remedy: `It needs no locks. ${WAITING_REMEDY}`, isSlow: true };
+      return { ...TIMEOUT, message: text, remedy: `It needs no locks. ${WAITING_REMEDY}` };
     }
     case 'memory':
       return { ...OUT_OF_MEMORY_ERROR, remedy: 'Look for data that grows without end.', isSlow: true };

@@ -42,6 +42,11 @@ export function createConventionError(message: string, remedy: string, location?
   return new CodeErrorException({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 
+/** Creates the error for a file that the lab cannot find or take. */
+export function createLoadError(message: string, remedy: string): CodeErrorException {
+  return new CodeErrorException({ kind: 'convention', message, remedy, isLoadFailure: true });
+}
+
 /**
  * Explains an overflow of the stack. The depth at which it happens varies, so the result contains nothing that depends
  * on it.

@@ -2,7 +2,7 @@
  * Finds, compiles and evaluates the student's files. Compiling keeps all line numbers, so errors need no source map.
  */
 
-import { readFileSync, statSync } from 'node:fs';
+import { type Stats, readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { runInThisContext } from 'node:vm';
@@ -11,7 +11,7 @@ import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
-import { type Location, CodeErrorException, createConventionError } from './code-error.ts';
+import { type Location, CodeErrorException, createLoadError } from './code-error.ts';
 import type { LoopCounter } from './loops.ts';
 import { mayHaveModuleState } from './module-state.ts';
 import { SourceLines } from './source-lines.ts';
@@ -110,7 +110,7 @@ export class Sources {
     if (knownPath !== undefined) return knownPath;
 
     if (!specifier.startsWith('.')) {
-      throw createConventionError(
+      throw createLoadError(
         `The lab cannot import '${specifier}'.`,
         "Import only your own files, as in './log.ts'. The network, the disk and the clock come from io.",
       );
@@ -127,10 +127,10 @@ export class Sources {
       resolve(base, 'index.ts'),
       resolve(base, 'index.js'),
     ];
-    const path = candidates.find((candidate) => statSync(candidate, { throwIfNoEntry: false })?.isFile());
+    const path = candidates.find((candidate) => readStats(candidate)?.isFile());
     if (path === undefined) {
       this.#onFile(/\.(?:[cm]?[jt]s|json)$/.test(base) ? at(candidates, 0) : `${base}.ts`);
-      throw createConventionError(`There is no file '${specifier}'.`, 'Correct the path, or create the file.');
+      throw createLoadError(`There is no file '${specifier}'.`, 'Correct the path, or create the file.');
     }
 
     this.#resolvedPaths.set(key, path);
@@ -171,7 +171,7 @@ export class Sources {
       const offset = isObject(error) ? error['pos'] : undefined;
       const location = typeof offset === 'number' ? locateOffset(offset) : this.getStackLocations(error)[0];
       const message = getErrorMessage(error).replace(/ \(\d+:\d+\)$/, '');
-      throw new CodeErrorException({ kind: 'syntax', message, ...(location && { location }) });
+      throw new CodeErrorException({ kind: 'syntax', message, isLoadFailure: true, ...(location && { location }) });
     }
   }
 
@@ -189,26 +189,31 @@ export class Sources {
 
 /** @throws {CodeErrorException} if the file is missing, too large, unreadable or in UTF-16 */
 export function readSource(path: string): string {
-  const stats = statSync(path, { throwIfNoEntry: false });
+  const stats = readStats(path);
   if (stats?.isFile() !== true) {
-    throw createConventionError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');
+    throw createLoadError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');
   }
   if (stats.size > FILE_BYTES_MAX) {
-    throw createConventionError(
-      `${path} is larger than 1 MiB.`,
-      'Pass the path of the source file that defines your node.',
-    );
+    throw createLoadError(`${path} is larger than 1 MiB.`, 'Pass the path of the source file that defines your node.');
   }
 
-  let text: string;
+  const text = accessFile(() => readFileSync(path, 'utf8'));
+  // Windows PowerShell writes UTF-16, whose byte order mark is invalid in UTF-8.
+  if (text.startsWith('\ufffd\ufffd')) throw createLoadError(`${path} is not in UTF-8.`, 'Save it as UTF-8.');
+  return text.replace(/^\ufeff?(?:#!.*)?/, '');
+}
+
+function readStats(path: string): Stats | undefined {
+  return accessFile(() => statSync(path, { throwIfNoEntry: false }));
+}
+
+/** An error of the file system, such as a missing permission, is no mistake in the code. */
+function accessFile<T>(call: () => T): T {
   try {
-    text = retryWhileHeld(() => readFileSync(path, 'utf8'));
+    return retryWhileHeld(call);
   } catch (error) {
     throw new CodeErrorException({ kind: 'lab', message: `Cannot read your file: ${getErrorMessage(error)}` });
   }
-  // Windows PowerShell writes UTF-16, whose byte order mark is invalid in UTF-8.
-  if (text.startsWith('\ufffd\ufffd')) throw createConventionError(`${path} is not in UTF-8.`, 'Save it as UTF-8.');
-  return text.replace(/^\ufeff?(?:#!.*)?/, '');
 }
 
 function convertToCommonJs(text: string): string {
@@ -230,6 +235,7 @@ function compileJson(text: string, locate: (offset: number) => Location): Module
     const location = locate(Number(offset ?? 0));
     throw new CodeErrorException({
       kind: 'syntax',
+      isLoadFailure: true,
       message: `${location.file} is not valid JSON: ${reason.replaceAll(/\s+/g, ' ')}`,
       ...(offset !== undefined && { location }),
     });

@@ -108,6 +108,7 @@ def compile_files(paths):
         except py_compile.PyCompileError as failure:
             error = failure.exc_value
             message = f"{type(error).__name__}: {getattr(error, 'msg', error)}"
+            message += f" (Python {sys.version.split()[0]})"
             trace = f"{copy}:{getattr(error, 'lineno', None)}"
             return {"kind": "syntax", "message": message, "trace": trace}
 

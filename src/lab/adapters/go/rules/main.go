@@ -1,4 +1,5 @@
 // This program copies a student's files into the package "student", and checks the lab's rules.
+// Its last arguments are the name of the student's module, which may be empty, and the node's file.
 // It prints the paths of the files and the errors as JSON. See compile.ts.
 package main
 
@@ -59,8 +60,12 @@ func must(err error) {
 }
 
 func refuse(node ast.Node, message, remedy string) {
+	report("convention", node, message, remedy)
+}
+
+func report(kind string, node ast.Node, message, remedy string) {
 	trace := fileSet.Position(node.Pos()).String()
-	reports = append(reports, map[string]string{"kind": "convention", "message": message, "remedy": remedy, "trace": trace})
+	reports = append(reports, map[string]string{"kind": kind, "message": message, "remedy": remedy, "trace": trace})
 }
 
 // listPaths returns the node's file and, beside a go.mod, the other files of its package.
@@ -86,7 +91,8 @@ func listPaths(entryPath string) []string {
 func copyFile(path string) *ast.File {
 	source, err := os.ReadFile(path)
 	must(err)
-	copyPath := filepath.Join("student", filepath.Base(path))
+	// Go takes only an extension in small letters.
+	copyPath := filepath.Join("student", strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))+".go")
 	file, err := parser.ParseFile(fileSet, copyPath, source, 0)
 	if errors, ok := err.(scanner.ErrorList); ok {
 		reports = []map[string]string{{"kind": "syntax", "message": errors[0].Msg, "trace": errors[0].Pos.String()}}
@@ -97,6 +103,18 @@ func copyFile(path string) *ast.File {
 	text := string(source[:offset]) + "student" + string(source[offset+len(file.Name.Name):])
 	must(os.WriteFile(copyPath, []byte(text), 0o600))
 	return file
+}
+
+// checkImports refuses the student's own folders, and other modules, whose paths begin with a domain.
+func checkImports(file *ast.File, moduleName string) {
+	for _, spec := range file.Imports {
+		path := strings.Trim(spec.Path.Value, "\"`")
+		firstElement, _, _ := strings.Cut(path, "/")
+		if strings.Contains(firstElement, ".") || strings.HasPrefix(path, moduleName+"/") {
+			remedy := "Import only the standard library. All your files belong beside %s, in one package, with a go.mod."
+			report("import", spec, fmt.Sprintf("The lab cannot import %s.", path), fmt.Sprintf(remedy, filepath.Base(paths[0])))
+		}
+	}
 }
 
 // checkCalls refuses goroutines and the names in refusedNames.
@@ -202,6 +220,7 @@ func main() {
 	declarations := map[string]ast.Node{}
 	for _, path := range paths {
 		file := copyFile(path)
+		checkImports(file, os.Args[len(os.Args)-2])
 		checkCalls(file)
 		checkVariables(file)
 		for name, object := range file.Scope.Objects {
