@@ -21,8 +21,10 @@ export class AdapterProcess {
     const pathPrefix = join(directory, randomUUID());
     this.#outputPath = `${pathPrefix}.output`;
     this.#outputFd = openSync(this.#outputPath, 'a+');
-    // With a fixed seed, Python's sets of strings have the same order in every process.
-    const env = { ...process.env, PYTHONHASHSEED: '0' };
+    // The user's settings for Python could add packages or remove assertions. Its option -E would ignore them, but also
+    // the fixed seed, with which sets of strings have the same order in every process.
+    const variables = Object.entries(process.env).filter(([name]) => !/^PYTHON/i.test(name));
+    const env = { ...Object.fromEntries(variables), PYTHONHASHSEED: '0' };
     this.#channel = openChannel({ command, args, env, outputFd: this.#outputFd }, pathPrefix);
   }
 

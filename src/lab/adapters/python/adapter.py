@@ -5,19 +5,21 @@ import enum
 import faulthandler
 import io
 import json
-import logging
 import math
 import os
 import random
 import reprlib
 import signal
+import site
 import sys
 import threading
 import time
 import traceback
+from importlib.machinery import PathFinder
 
 from lab_fields import read_fields
-from lab_modules import STUDENT_FOLDER, Modules
+from lab_logging import Loggers
+from lab_modules import STUDENT_FOLDER, Modules, OwnPathFinder
 
 FIELD_NAMES = {
     "role": "role",
@@ -159,6 +161,7 @@ def copy_entry(entry):
 class Instance:
     """A node, and what the lab has last been told of its fields and its log."""
 
+    loggers = None
     modules = None
     node = None
 
@@ -169,9 +172,14 @@ class Instance:
         if self.modules is None or self.modules.has_changed():
             event.is_loading = True
             restart_last_resort(LOAD_SECONDS_MAX)
+            self.loggers = Loggers()
             self.modules = Modules()
+            self.loggers.save()
             event.is_loading = False
             event.random_count = 0
+        elif not event.is_muted:
+            # Most starts are muted, and would only set up again what nobody reads.
+            self.loggers.restore()
         restart_last_resort(event.cpu_seconds_max)
         if not hasattr(self.modules.entry, "Raft"):
             raise ConventionError("The file has no class Raft.", "Write: class Raft:")
@@ -183,6 +191,8 @@ class Instance:
         event.lines.append(f"started\t{encode_data(details)}\n")
 
     def handle(self, kind, number, value):
+        if self.loggers is not Loggers.active and self.loggers is not None:
+            self.loggers.activate()
         if kind == "message":
             self.node.on_message(number, value)
         elif kind == "timer":
@@ -243,6 +253,20 @@ def format_error(report, frames):
     return f"error\t{encode_data(report)}\n"
 
 
+def explain_import(error):
+    """Names the version, because a later one may have what is missing."""
+    version = f"Python {sys.version.split()[0]}"
+    if not isinstance(error, ModuleNotFoundError) or error.name is None:
+        return {"kind": "syntax", "message": f"ImportError: {error} ({version})"}
+    return {
+        "kind": "import",
+        "message": f"The lab cannot import {error.name}.",
+        "remedy": "You can import your own files from the folder of your node, "
+        f"and the standard library of {version}, but no packages.",
+        **({"refusedPath": str(error.path)} if error.path else {}),
+    }
+
+
 def format_exception(error, node):
     if isinstance(error, ConventionError):
         report = {
@@ -250,6 +274,8 @@ def format_exception(error, node):
             "message": error.args[0],
             "remedy": error.args[1],
         }
+    elif isinstance(error, ImportError):
+        report = explain_import(error)
     elif isinstance(error, RecursionError):
         report = {"kind": "recursion"}
     elif isinstance(error, MemoryError):
@@ -329,16 +355,13 @@ def watch():
                 waiting_ticks += 1
 
 
-def replace_handler(logger, handler):
-    """All nodes share the loggers, and each start may add the same handler again."""
-    others = [each for each in logger.handlers if type(each) is not type(handler)]
-    logger.handlers = [*others, handler]
-
-
 def prepare_process():
     sys.path[0] = STUDENT_FOLDER
+    sys.meta_path[sys.meta_path.index(PathFinder)] = OwnPathFinder
     sys.stdout = sys.stderr = Output()
-    logging.Logger.addHandler = replace_handler
+    # The option -S leaves out exit(), quit() and help().
+    site.setquit()
+    site.sethelper()
 
     # Every generator draws from the lab. The adversary expects a small random value to
     # give a short timeout, which _randbelow ensures for randint and its relatives.

@@ -6,6 +6,7 @@ import importlib.util
 import sys
 from array import array
 from collections.abc import Iterator
+from importlib.machinery import PathFinder, SourceFileLoader
 from io import IOBase
 from pathlib import Path
 from types import BuiltinFunctionType, FunctionType, ModuleType
@@ -14,6 +15,8 @@ STUDENT_FOLDER = sys.argv[1]
 ENTRY_PATH = Path(STUDENT_FOLDER, Path(sys.argv[2]).name)
 IS_NAME_TAKEN = ENTRY_PATH.stem in sys.stdlib_module_names
 ENTRY_NAME = "raft" if IS_NAME_TAKEN else ENTRY_PATH.stem
+# The first folder of sys.path is the adapter's, and the others are the standard library's.
+FOLDERS = [STUDENT_FOLDER, *sys.path[1:]]
 
 
 def is_student_module(module):
@@ -40,7 +43,9 @@ class Modules:
         self.load(self.load_entry)
 
     def load_entry(self):
-        spec = importlib.util.spec_from_file_location(ENTRY_NAME, ENTRY_PATH)
+        # Python would find no loader for an extension in capitals.
+        loader = SourceFileLoader(ENTRY_NAME, str(ENTRY_PATH))
+        spec = importlib.util.spec_from_file_location(ENTRY_NAME, ENTRY_PATH, loader=loader)
         self.entry = sys.modules[ENTRY_NAME] = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(self.entry)
 
@@ -88,6 +93,18 @@ def import_own_copy(name, globals=None, locals=None, fromlist=(), level=0):
 
 import_module = builtins.__import__
 builtins.__import__ = import_own_copy
+
+
+class OwnPathFinder(PathFinder):
+    """Refuses a folder that a node adds to sys.path, which another machine may lack."""
+
+    @classmethod
+    def find_spec(cls, name, path=None, target=None):
+        spec = super().find_spec(name, FOLDERS if path is None else path, target)
+        if spec is None and path is None and (other := super().find_spec(name)):
+            origin = other.origin or next(iter(other.submodule_search_locations))
+            raise ModuleNotFoundError(f"No module named {name!r}", name=name, path=origin)
+        return spec
 
 
 class Variables:

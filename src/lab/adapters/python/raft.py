@@ -25,7 +25,8 @@
 #   loses its attributes and timers, and its state machine is empty again. Only what it
 #   last persisted survives.
 # * The output of print and logging appears in the report, at the step that printed it.
-# * You may use the module random, and import your own files from this folder.
+# * You may use the module random, and import your own files from this folder, but no
+#   packages.
 #
 # The messages of Figure 2 are dicts with a "type" and these keys. The paper's
 # candidateId and leaderId are the sender of on_message.

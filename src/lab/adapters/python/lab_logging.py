@@ -1,0 +1,51 @@
+"""Gives each node its own loggers, so that a line has the format that its node has set."""
+
+import logging
+
+
+class Loggers:
+    """The root logger of one node, and all loggers below it. A new one is active."""
+
+    # The loggers that the module logging uses.
+    active: "Loggers | None" = None
+
+    def __init__(self) -> None:
+        self.root = logging.RootLogger(logging.WARNING)
+        self.root.root = self.root
+        self.manager = logging.Manager(self.root)
+        self.saved_fields: list[tuple[object, dict]] = []
+        self.activate()
+
+    def activate(self) -> None:
+        Loggers.active = self
+        logging.root = self.root
+        # Replacing the manager would change a class, and so empty Python's caches.
+        logging.Logger.manager.__dict__ = vars(self.manager)
+
+    def save(self) -> None:
+        """Records what the node's modules have set up while they were loaded."""
+        loggers = [self.root, *self.manager.loggerDict.values()]
+        handlers = [each for logger in loggers for each in getattr(logger, "handlers", ())]
+        parts = [self.manager, *loggers, *handlers]
+        self.saved_fields = [(part, copy_fields(vars(part))) for part in parts]
+
+    def restore(self) -> None:
+        """Undoes what the node has set since then, as a crash does."""
+        for part, fields in self.saved_fields:
+            vars(part).update(copy_fields(fields))
+
+
+def copy_fields(fields: dict) -> dict:
+    return {
+        name: value.copy() if isinstance(value, (dict, list)) else value
+        for name, value in fields.items()
+    }
+
+
+def replace_handler(logger: logging.Logger, handler: logging.Handler) -> None:
+    """A start that restores nothing may add the same handler again."""
+    others = [each for each in logger.handlers if type(each) is not type(handler)]
+    logger.handlers = [*others, handler]
+
+
+logging.Logger.addHandler = replace_handler
