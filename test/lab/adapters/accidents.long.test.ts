@@ -110,6 +110,32 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     for (const { input, printed } of failure.steps) expect(printed).toEqual(input.kind === 'timer' ? lines : []);
   });
 
+  test.for<[language: 'python' | 'go', imports: string, atStart: string]>([
+    ['python', 'import logging', 'logging.basicConfig(format=f"n{io.id} %(message)s")'],
+    [
+      'python',
+      'import logging\nhandler = logging.StreamHandler()\nlogging.getLogger("a").addHandler(handler)',
+      'handler.setFormatter(logging.Formatter(f"n{io.id} %(message)s"))',
+    ],
+    ['go', 'import ("fmt"; "log")', 'log.SetPrefix(fmt.Sprintf("n%d ", io.ID()))'],
+  ])('gives each node in %s its own format of the log (%#)', async ([language, imports, atStart]) => {
+    // The second statement changes the format for the rest of a node's life, and so must not reach its next life.
+    const statement =
+      language === 'python'
+        ? 'a = logging.getLogger("a"); a.error("b"); logging.basicConfig(format="late %(message)s", force=True); a.propagate = not a.handlers'
+        : 'log.Print("b"); log.SetPrefix("late ")';
+    const startEdit: Edit =
+      language === 'python'
+        ? ['self.io = io', `self.io = io; ${atStart}`]
+        : ['saved *Saved) *Raft {', `saved *Saved) *Raft {\n${atStart}`];
+    const edits = [...insertStatement(language, statement, imports), startEdit, VOTES_TWICE[language]];
+    const { outcome } = await runLab(writeNode(language, edits), { seed: 1 });
+    const steps = outcome.kind === 'failed' ? outcome.failure.steps : [];
+    const elections = steps.filter(({ input }) => input.kind === 'timer');
+    expect(new Set(elections.map(({ node }) => node)).size).toBe(2);
+    expect(elections.map(({ printed }) => printed)).toEqual(elections.map(({ node }) => [`n${node} b`]));
+  });
+
   test.for([
     ['python', { 'util.py': 'import time\nNOW = time.time()' }, 'import util', 'util.py'],
     ['go', { 'go.mod': 'module raft', 'util.go': 'package main\nvar now int' }, '', 'util.go'],

@@ -24,6 +24,7 @@ type instance struct {
 	isIndirect     bool
 	reportedFields string
 	reportedLog    []student.Entry
+	logSettings    logSettings
 }
 
 func (in *instance) handle(kind string, number int, text string) {

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"log"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -78,14 +77,14 @@ func applySettings(isMuted bool, cpuMsMax int) {
 	if !isMuted {
 		os.Stdout, os.Stderr = output, output
 	}
-	log.SetOutput(os.Stderr)
-	log.SetFlags(0)
 }
 
 // handleSafely reports a panic as the error of the event.
 func handleSafely(in *instance, kind string, number int, text string) {
+	in.logSettings.apply()
 	defer func() {
 		cause := recover()
+		in.logSettings = readLogSettings()
 		if event.readsAllFields {
 			in.reportAllFields()
 		}
@@ -111,6 +110,7 @@ func main() {
 	event.idleLock.Lock()
 	go watch()
 
+	firstLogSettings := readFirstLogSettings()
 	instances := map[string]*instance{}
 	reader := bufio.NewReaderSize(requests, 1<<16)
 	for {
@@ -127,7 +127,7 @@ func main() {
 
 		kind, instanceID := fields[0], fields[1]
 		if kind == "start" {
-			instances[instanceID] = &instance{}
+			instances[instanceID] = &instance{logSettings: firstLogSettings}
 		}
 		number, _ := strconv.Atoi(fields[3])
 		event.count++
