@@ -34,7 +34,10 @@ export class ReportFolder {
       const hasNode = 'path' in submission;
       if (!hasNode && existsSync(join(folder, MARKER_FILE))) return false;
       if (!isWithin(folder, this.#path)) return true;
-      if (!hasNode && (student === DEFAULT_REPORT_FOLDER || readdirSync(folder).length === 0)) return false;
+
+      // The teacher may have made the folder beforehand.
+      const isEmptyReportFolder = isWithin(this.#path, folder) && readdirSync(folder).length === 0;
+      if (isEmptyReportFolder || (!hasNode && student === DEFAULT_REPORT_FOLDER)) return false;
       throw new UsageError(`The reports would go into the folder of the student "${student}"`, HINT);
     });
   }

@@ -140,7 +140,15 @@ test('nodes in Python and Go are graded too', requirePrograms('python3', 'go'), 
 
 test('no later run takes a folder of reports for a student', async () => {
   const cwd = join(writeClass({ 'anna/notes.txt': '' }), 'submissions');
-  for (const args of [[], [], ['--reports', 'out/week 1'], ['--reports', 'out/week 2'], ['--reports', '..']]) {
+  mkdirSync(join(cwd, 'empty'));
+  for (const args of [
+    ['--reports', 'empty'],
+    [],
+    [],
+    ['--reports', 'out/week 1'],
+    ['--reports', 'out/week 2'],
+    ['--reports', '..'],
+  ]) {
     expect(await grade(cwd, ['.', ...args])).toEqual({ anna: expect.any(String) });
   }
   expect(existsSync(join(cwd, 'out/week 2/anna.txt'))).toBe(true);
@@ -148,6 +156,7 @@ test('no later run takes a folder of reports for a student', async () => {
 
 test.for([
   [['submissions', '--reports', 'submissions/anna/out'], 'student "anna"'],
+  [['submissions', '--reports', 'submissions/empty/out'], 'student "empty"'],
   [['submissions', '--reports', 'link'], 'student "anna"'],
   [['submissions', '--reports', 'submissions/reports'], 'student "reports"'],
   [['submissions', '--reports', 'package.json'], 'Cannot write reports'],
@@ -156,6 +165,7 @@ test.for([
   [['package.json'], 'is no folder'],
 ] as const)('lab grade %j is refused, and writes nothing', async ([args, message]) => {
   const cwd = writeClass({ 'anna/notes.txt': '', 'reports/raft.ts': '' });
+  mkdirSync(join(cwd, 'submissions/empty'));
   symlinkSync('submissions/anna', join(cwd, 'link'));
   const filesBefore = listFiles(cwd);
   const { exitStatus, out, err } = await start(cwd, ['lab', 'grade', ...args]).finished;

@@ -15,7 +15,7 @@ STUDENT_FOLDER = sys.argv[1]
 ENTRY_PATH = Path(STUDENT_FOLDER, Path(sys.argv[2]).name)
 IS_NAME_TAKEN = ENTRY_PATH.stem in sys.stdlib_module_names
 ENTRY_NAME = "raft" if IS_NAME_TAKEN else ENTRY_PATH.stem
-# The first folder of sys.path is the adapter's, and the others are the standard library's.
+# After the adapter's own folder, sys.path has those of the standard library.
 FOLDERS = [STUDENT_FOLDER, *sys.path[1:]]
 
 
@@ -45,7 +45,7 @@ class Modules:
     def load_entry(self):
         # Python would find no loader for an extension in capitals.
         loader = SourceFileLoader(ENTRY_NAME, str(ENTRY_PATH))
-        spec = importlib.util.spec_from_file_location(ENTRY_NAME, ENTRY_PATH, loader=loader)
+        spec = importlib.util.spec_from_loader(ENTRY_NAME, loader)
         self.entry = sys.modules[ENTRY_NAME] = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(self.entry)
 
