@@ -44,12 +44,15 @@ const EXAMPLES = {
   'oxide-kv lab grade late --seed 48213 --seed 77140': 'Use the seeds of an earlier run',
 };
 
-const parseLabSeed = createIntegerParser(0, SEED_MAX);
 const CSV_OPTION = declareConflict(
   new Option('--csv', 'Print CSV, for a gradebook'),
   [JSON_OPTION],
   'each chooses a different output',
 );
+
+function collectSeeds(text: string, seeds: readonly number[] = []): readonly number[] {
+  return [...seeds, createIntegerParser(0, SEED_MAX)(text)];
+}
 
 function declareSyntax(command: Command) {
   return command
@@ -59,11 +62,7 @@ function declareSyntax(command: Command) {
     .addHelpText('after', formatExamples(EXAMPLES))
     .argument('<FOLDER>', 'The folder that has a folder for each student')
     .option('--stage <N>', 'Demand stages 1 to N', createIntegerParser(1, STAGES.length), REQUIRED_STAGES.length)
-    .option(
-      '--seed <N>',
-      'A seed to check with; may be repeated (default: three random seeds)',
-      (text: string, seeds: readonly number[] = []) => [...seeds, parseLabSeed(text)],
-    )
+    .option('--seed <N>', 'A seed to check with; may be repeated (default: three random seeds)', collectSeeds)
     .option('--reports <DIR>', "The folder for each student's report", DEFAULT_REPORT_FOLDER)
     .addOption(CSV_OPTION)
     .addOption(JSON_OPTION);

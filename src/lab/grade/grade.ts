@@ -59,8 +59,9 @@ export async function gradeSubmission(submission: Submission, options: GradeOpti
     // The result would be about somebody else's code, or depend on what the teacher happens to have there.
     const usedPaths = [...found.files, findError(found)?.refusedPath ?? path];
     const outsidePath = usedPaths.find((each) => !isWithin(folder, each));
-    if (outsidePath !== undefined)
+    if (outsidePath !== undefined) {
       return giveUp(`uses a file outside its folder: ${findRelativePath(folder, outsidePath)}`);
+    }
     if (!existsSync(path)) return giveUp("the node's file has been removed");
 
     checks.push(found);

@@ -25,8 +25,8 @@ export function findSubmissions(classFolder: string): {
     const folder = join(classFolder, entry.name);
     const isFolder = entry.isDirectory() || (existsSync(folder) && statSync(folder).isDirectory());
     // A link that leads back up would contain the whole class.
-    if (isFolder && !isWithin(folder, classFolder))
-      submissions.push({ student: entry.name, folder, ...findNode(folder) });
+    const isStudent = isFolder && !isWithin(folder, classFolder);
+    if (isStudent) submissions.push({ student: entry.name, folder, ...findNode(folder) });
     else looseFiles.push(entry.name);
   }
   return { submissions, looseFiles };

@@ -20,6 +20,7 @@ const NO_LEADER = { outcome: { failure: { property: 'A leader is elected' } } };
 const check = (files: Readonly<Record<string, string>>) => runLab(writeFiles(files), { seed: 1, lastStage: 1 });
 const readOutput = (program: string, ...args: string[]): string =>
   execFileSync(program, args, { encoding: 'utf8' }).trim();
+const readGoVersion = (): string => readOutput('go', 'env', 'GOVERSION').replace(/go([\d.]+).*/, 'Go $1');
 const addGoImport = (path: string): string => GO.replace('package raft', `package raft\nimport _ "${path}"`);
 
 function setEnv(name: string, value: string): void {
@@ -34,18 +35,17 @@ describe('a node in Go', NEEDS_LANGUAGES, () => {
     ['an unknown package of the standard library', addGoImport('future')],
     ['another signature', GO.replace('OnTimer(name string)', 'OnTimer(name int)')],
   ] as const;
-  const readVersion = (): string => readOutput('go', 'env', 'GOVERSION').replace(/go([\d.]+).*/, 'Go $1');
 
   test.for(BROKEN_SOURCES)('with %s is told the version', async ([, source]) => {
     const error = findCodeError(await check({ 'raft.go': source, 'go.mod': 'module raft\n\ngo 1.19.99\n' }));
-    expect(error).toMatchObject({ message: expect.stringContaining(readVersion()), isLoadFailure: true });
+    expect(error).toMatchObject({ message: expect.stringContaining(readGoVersion()), isLoadFailure: true });
   });
 
   test.for(BROKEN_SOURCES)('with %s gets no verdict if go.mod asks for a newer version', async ([, source]) => {
     const path = writeFiles({ 'raft/raft.go': source, 'go.mod': 'module raft\r\n\r\ngo 1.100.2\r\n' });
     const { code, out } = await runInProcess(['lab', path]);
     expect(code).toBe(69);
-    for (const text of ['Go 1.100', readVersion()]) expect(out).toContain(text);
+    for (const text of ['Go 1.100', readGoVersion()]) expect(out).toContain(text);
   });
 
   test('gets its verdict in spite of a newer go.mod, if it compiles or breaks a convention', async () => {
