@@ -88,6 +88,20 @@ class Raft:
     expect([countPrints(), countPrints()]).toEqual([1, 0]);
   });
 
+  test('closes the log file of a module in Python that it loads again', async () => {
+    const top = [
+      'import logging, os, random',
+      'logging.basicConfig(filename=os.devnull)',
+      'assert len(os.listdir("/proc/self/fd")) < 40',
+      'log, starts = logging.getLogger("a"), []',
+    ].join('\n');
+    const path = writeNode('python', [
+      ['import random', top],
+      ['self.io = io', 'self.io = io; starts.append(1)'],
+    ]);
+    expect((await runLab(path, { seed: 1, lastStage: 1 })).outcome).toEqual({ kind: 'passed' });
+  });
+
   test('reads the fields in Go behind an embedded pointer, which may be nil and may be replaced', async () => {
     const body = 'r.leaderState = nil; if name != "resign" { r.leaderState = &leaderState{map[int]int{3: len(name)}} }';
     const source = readSkeleton('go')

@@ -172,6 +172,8 @@ class Instance:
         if self.modules is None or self.modules.has_changed():
             event.is_loading = True
             restart_last_resort(LOAD_SECONDS_MAX)
+            if self.loggers is not None:
+                self.loggers.close()
             self.loggers = Loggers()
             self.modules = Modules()
             self.loggers.save()

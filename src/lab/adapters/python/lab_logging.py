@@ -1,4 +1,4 @@
-"""Gives each node its own loggers, so that a line has the format that its node has set."""
+"""Gives each node its own loggers, so that a line has the format of its node."""
 
 import logging
 
@@ -22,11 +22,22 @@ class Loggers:
         # Replacing the manager would change a class, and so empty Python's caches.
         logging.Logger.manager.__dict__ = vars(self.manager)
 
+    def list_loggers(self) -> list:
+        """The list includes placeholders, which have no handlers."""
+        return [self.root, *self.manager.loggerDict.values()]
+
+    def list_handlers(self) -> list[logging.Handler]:
+        lists = [getattr(logger, "handlers", ()) for logger in self.list_loggers()]
+        return [handler for handlers in lists for handler in handlers]
+
+    def close(self) -> None:
+        """The garbage collector would close the files of many starts too late."""
+        for handler in self.list_handlers():
+            handler.close()
+
     def save(self) -> None:
         """Records what the node's modules have set up while they were loaded."""
-        loggers = [self.root, *self.manager.loggerDict.values()]
-        handlers = [each for logger in loggers for each in getattr(logger, "handlers", ())]
-        parts = [self.manager, *loggers, *handlers]
+        parts = [self.manager, *self.list_loggers(), *self.list_handlers()]
         self.saved_fields = [(part, copy_fields(vars(part))) for part in parts]
 
     def restore(self) -> None:
