@@ -13,7 +13,7 @@ import { CliOutput } from '../../../src/cli/io/output.ts';
 import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
 import { run } from '../../../src/cli/main.ts';
 import { SKELETON } from '../../../src/lab/skeleton.ts';
-import { readSource } from '../../lab/fixtures.ts';
+import { createOutboxEdits, readSource } from '../../lab/fixtures.ts';
 import { READS } from '../../lab/optional-stages.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { type FakeContext, createFakeContext, runInProcess } from '../fake-context.ts';
@@ -165,6 +165,15 @@ test('--stage fails a node at the first stage whose method it lacks', async () =
       },
     },
   });
+});
+
+test('a stage that was not tested exits with 1, but has no line that a script would take for a failure', async () => {
+  // The first timeout of this node is so short that the adversary cannot drive it in stage 2.
+  const timeout = '150 + 150 * this.io.random()';
+  const edits = [...createOutboxEdits(20), [timeout, `(this.currentTerm === 0 ? 0.03 : 1) * (${timeout})`] as const];
+  const path = createStudentFile(readSource({ name: '', edits }));
+  const { code, out } = await runInProcess(['lab', path, '--stage', '2', '--seed', '5']);
+  expect({ code, marks: out.match(/^[✓✗?]/gm) }).toEqual({ code: 1, marks: ['✓', '?'] });
 });
 
 test.for(['py', 'go'])('a machine that cannot run raft.%s exits with 69', async (extension) => {
