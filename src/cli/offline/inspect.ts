@@ -4,7 +4,7 @@
  * report.
  */
 
-import { readClusterRecord } from '../../cluster/directory/cluster-metadata.ts';
+import { ClusterMetadata } from '../../cluster/directory/cluster-metadata.ts';
 import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { COPIED_OVER_PROBLEM, PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
 import { readRefusals } from '../../node/peers/refusal-file.ts';
@@ -47,10 +47,11 @@ export function listNodeDirectories(path: string, fs: FileSystem = new NodeFileS
   return ids.toSorted((a, b) => a - b).map((id) => `${path}/node-${id}`);
 }
 
-/** Reads `cluster.json` in the directory of a cluster, without which `serve` starts none of its nodes. */
+/** Reads `cluster.json` in the directory of a cluster, without which `serve` starts no node, and looks for its nodes. */
 export function inspectClusterFile(path: string): readonly Finding[] {
   const findings = new Findings();
-  findings.tryRead('cluster.json', () => readClusterRecord(new NodeFileSystem(), path));
+  const ids = findings.tryRead('cluster.json', () => ClusterMetadata.listNodesWithoutFiles(new NodeFileSystem(), path));
+  for (const id of ids ?? []) findings.add(`node-${id}`, 'damaged', 'its files are gone');
   return findings.list;
 }
 
@@ -96,8 +97,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
   const checkpointIndex = tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
   checkNoGap(log, checkpointIndex, findings);
-  const hasData = log.report.hardState !== undefined || checkpointIndex > 0;
-  if (hasData && !fs.exists(`${path}/node.json`)) findings.add('node.json', 'damaged', 'it is missing');
+  const isBeingCreated = log.report.hardState === undefined && checkpointIndex === 0 && fs.list(path).length > 0;
+  if (!isBeingCreated && !fs.exists(`${path}/node.json`)) findings.add('node.json', 'damaged', 'it is missing');
 
   const lacksRestoredData = identity?.restoreId !== undefined && checkpointIndex === 0 && !hasLossRecord(fs, path);
   if (lacksRestoredData && findings.list.length === 0) {

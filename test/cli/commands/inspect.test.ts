@@ -163,6 +163,20 @@ describe('oxide-kv inspect', () => {
     );
   });
 
+  test.each([false, true])(
+    'does not call a cluster valid that has lost a node, whose folder exists: %s',
+    async (exists) => {
+      const cluster = join(folder, `lost-${exists}`);
+      mkdirSync(join(cluster, exists ? 'node-1' : ''), { recursive: true });
+      const record = { format: 9, cluster: 'test', nodes: 2, nextId: 3, removed: [], engine: 'memory' };
+      writeFileSync(join(cluster, 'cluster.json'), JSON.stringify({ ...record, hasCreatedNodes: true }));
+      createDirectory(`lost-${exists}/node-2`);
+      const { code, out } = await inspect([cluster]);
+      expect([code, out.match(/Valid/g)?.length]).toEqual([1, 1]);
+      expect(out).toMatch(/DAMAGE +node-1: its files are gone/);
+    },
+  );
+
   test.each([
     ['a damaged cluster.json', 'cluster.json', (file: string) => writeFileSync(file, '{}')],
     ['a lost node.json', 'node-1/node.json', (file: string) => rmSync(file)],
