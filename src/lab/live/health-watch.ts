@@ -36,6 +36,8 @@ export class HealthWatch {
   readonly #logEnds = new Map<number, Mark[]>();
   /** When a leader with an empty log has got its first command. */
   #firstCommand: { readonly node: number; readonly atMs: number } | undefined;
+  /** It shows how long the nodes' timeouts are, even if they count ticks. */
+  #firstElectionMs: number | undefined;
   #elections: { readonly count: number; readonly firstMs: number; readonly lastMs: number } | undefined;
 
   constructor(nodes: readonly LiveNode[]) {
@@ -62,6 +64,7 @@ export class HealthWatch {
     addMark(this.#logEnds.getOrInsert(task.node, []), atMs, after.log.length, after);
 
     if (after.currentTerm <= before.currentTerm) return;
+    this.#firstElectionMs ??= Math.min(atMs, ELECTION_GAP_MS_MAX);
     if (this.#nodes.some(({ id, state }) => id !== task.node && state.currentTerm >= after.currentTerm)) return;
     const hasFault = hasFaultyLinks || this.#nodes.some(({ status }) => status !== 'running');
     if (hasFault) return void (this.#elections = undefined);
@@ -92,6 +95,7 @@ export class HealthWatch {
   isSettled(faultyLinks: readonly LinkView[], quietSinceMs: number, nowMs: number): boolean {
     const leader = this.#nodes[findLeader(this.#nodes) - 1];
     if (leader?.status !== 'running' || faultyLinks.some(({ loss, delayMs }) => loss > 0 || delayMs > 0)) return false;
+    if (nowMs - quietSinceMs < 2 * (this.#firstElectionMs ?? 0)) return false;
     const isLooming = ({ createdAtMs, dueMs }: Task): boolean =>
       createdAtMs <= quietSinceMs && dueMs <= nowMs + ELECTION_GAP_MS_MAX;
     const isSettled = ({ id, state, mailbox: { inbox, timers } }: LiveNode): boolean => {

@@ -22,6 +22,8 @@ const CODE_DEPENDENT_KINDS: ReadonlySet<unknown> = new Set(['request', 'change',
 const TAIL_MS_MAX = 10_000;
 /** A reload that takes longer names `:reset`. */
 const SLOW_RELOAD_MS = 3000;
+/** A Space this soon after an interruption was meant to interrupt too. As a new move, it would drop the other moves. */
+const SECOND_SPACE_MS = 500;
 const PAUSE: Control = { kind: 'make', move: { command: 'pause' } };
 
 /** The moves of a cluster, the code on which they were made, and the time at which their repetition ends. */
@@ -58,6 +60,7 @@ export class ReloadableSource implements DashboardSource {
   #kept: { readonly scenario: Scenario; readonly recordedCount: number | undefined } | undefined;
   /** The dashboard shows an alarm when their number rises, so those of earlier clusters still count. */
   #earlierAlarmCount = 0;
+  #interruptedAtMs = -Infinity;
 
   /** @param startSource starts a cluster of the saved code, always with the same seed. The caller must call `stop()`. */
   constructor(startSource: (isHeld: boolean) => LiveSource) {
@@ -98,6 +101,8 @@ export class ReloadableSource implements DashboardSource {
       this.#interrupt();
       return { action: { kind: command }, response: '' };
     }
+    const isSecondSpace = command === 'resume' && performance.now() < this.#interruptedAtMs + SECOND_SPACE_MS;
+    if (isSecondSpace) return { action: { kind: command }, response: '' };
     if (/^reload\s/.test(command)) return { failure: 'Type reload without a file: it starts the same one again' };
     if (command !== 'reload' && command !== 'reset') return await this.current.run(command, onWait);
 
@@ -134,6 +139,7 @@ export class ReloadableSource implements DashboardSource {
   #interrupt(): void {
     if (this.#reload === undefined) return;
     this.#reload.isInterrupted = true;
+    this.#interruptedAtMs = performance.now();
     this.#reload.interruption.resolve();
     void send(this.#reload.next, PAUSE);
   }

@@ -198,7 +198,9 @@ test('a repair is not taken down by the restart that followed its exception', as
   await until('the leader throws', () => lab.source.read().summary.pause === 'paused');
   const { lastThrownId } = lab.source.current.cluster.view;
   expect(lab.source.read().summary.alert).toContain(':reload');
-  await lab.type(`restart n${lastThrownId}`, 'step');
+  // The second key comes while the screen still shows the node as down.
+  lab.press('rr');
+  await lab.type('step');
   const scene = lab.readScene();
   expect(await lab.reload()).toBe('Reloaded, and repeated 6 moves.');
   expect(lab.readScene()).toEqual(scene);
@@ -293,8 +295,13 @@ test('Space interrupts the loading, and the repetition', async () => {
     .poll(() => lab.source.read().summary.hint)
     .toMatch(/^Repeating move 2 of 3, at [\d.]+ s of [\d.]+ s… Space interrupts\.$/);
   expect(await lab.source.run('crash n1')).toEqual({ failure: expect.stringContaining('a reload is under way') });
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+  onTestFinished(() => clock.mockRestore());
   lab.press(' ');
   expect(await second).toMatch(/^Reloaded, and repeated 1 of 3 moves\. Stopped by Space\./);
+  // A second Space at once is a slip.
+  await lab.type('resume');
+  clock.mockRestore();
   expect(lab.source.read().summary.pause).toBe('paused');
 
   lab.save();

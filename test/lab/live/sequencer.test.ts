@@ -144,6 +144,22 @@ describe('the clock', () => {
     expect((await wait(lab, 9000)).nodes[0]?.currentTerm).toBe(2);
   });
 
+  test('does not rest before the late election of a node that counts ticks', async () => {
+    const lab = ThreadlessLab.startEdited([
+      [
+        "this.io.setTimer('election', 150 + 150 * this.io.random());",
+        "this.left = 60 + 40 * this.io.random(); this.io.setTimer('election', 100);",
+      ],
+      [
+        'else this.startElection();',
+        "else if (--this.left > 0) this.io.setTimer('election', 100); else this.startElection();",
+      ],
+      ["this.role = 'follower'; this.resetTimer();", "this.role = 'follower';"],
+    ]);
+    await lab.run('run until leader', 'resume');
+    expect((await wait(lab, 10_000)).nodes[0]?.currentTerm).toBeGreaterThan(1);
+  });
+
   test('does not rest before a flood that grows slowly between nodes that agree', async () => {
     const lab = await startRunning([
       [ELECTION_TIMEOUT, '1e6'],
