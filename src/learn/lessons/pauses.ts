@@ -60,7 +60,8 @@ export const RETRY_HINT = 'Go back, or make another move.';
 /** This sentence ends a text that would not say what to do next otherwise. */
 const CONTINUE_HINT = 'Keep running, or make a move.';
 
-const REST_OPENING = 'Time rests until your next move.';
+/** Free play says this after a move that does not play. */
+export const PAUSED_NOTICE = 'Time is paused. Press Play (▶︎) to go on.';
 
 /** This sentence is appended to the reason for a pause if the level's solution would execute its next command now. */
 export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
@@ -191,14 +192,10 @@ export function formatReplayPause(reason: PauseReason): string {
 }
 
 /** Says why free play rests. `candidates` are the servers whose elections keep failing. */
-export function formatRest(candidates: readonly number[]): string {
-  if (candidates.length === 0) return `${REST_OPENING} Nothing more happens by itself.`;
-  return `${REST_OPENING} ${formatFailingElections(candidates)} These elections go on under Run (▶︎).`;
-}
-
-/** Whether a notice is that of {@link formatRest}. */
-export function isRestNotice(notice: string): boolean {
-  return notice.startsWith(REST_OPENING);
+export function formatRest(candidates: readonly number[], willMovePlay: boolean): string {
+  const opening = willMovePlay ? 'Time rests until your next move.' : 'Time is paused.';
+  if (candidates.length === 0) return `${opening} Nothing more happens by itself.`;
+  return `${opening} ${formatFailingElections(candidates)} These elections go on under Play (▶︎).`;
 }
 
 function formatFailingElections(candidates: readonly number[]): string {

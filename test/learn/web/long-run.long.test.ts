@@ -1,7 +1,7 @@
 /** Tests that a long run keeps the student's moves: in the timeline, at its time limit, and through a slow replay. */
 
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
-import { isRestNotice } from '../../../src/learn/lessons/pauses.ts';
+import { PAUSED_NOTICE } from '../../../src/learn/lessons/pauses.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import { type Player, type SavedRun } from '../../../src/learn/web/play/player.ts';
 import { RUN_MS_MAX } from '../../../src/learn/web/play/scene.ts';
@@ -20,7 +20,7 @@ async function watchUntil(player: Player, atMs: number): Promise<void> {
   player.setPlaying(true);
   while (player.view.nowMs < atMs && player.view.isPlaying) {
     await player.tick(10, Infinity);
-    if (isRestNotice(player.view.notice)) player.setPlaying(true);
+    if (player.view.isResting) player.setPlaying(true);
     player.resetIdleTimer();
   }
 }
@@ -56,7 +56,7 @@ test.each([
 
   player.seek(at(defined(player.saveRun(), 'run').playthrough.commands, 1).atMs + 1);
   await player.runCommand('crash n5');
-  expect(player.view).toMatchObject({ moveCount: 3, notice: '' });
+  expect(player.view).toMatchObject({ moveCount: 3, notice: PAUSED_NOTICE });
 });
 
 /** Returns a saved run of free play with one move. */

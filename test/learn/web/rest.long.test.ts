@@ -2,10 +2,12 @@
 
 import { afterEach, expect, test } from 'vitest';
 import { summarizeProgress } from '../../../src/learn/lessons/dead-end.ts';
-import type { Player } from '../../../src/learn/web/play/player.ts';
+import { IDLE_MS, type Player } from '../../../src/learn/web/play/player.ts';
+import { defined } from '../../../src/lib/assert.ts';
 import { closePlayers, openPlayer } from './players.ts';
 
 const REST = /^Time rests until your next move/;
+const PAUSE = /^Time is paused.*▶/;
 
 afterEach(closePlayers);
 
@@ -56,7 +58,7 @@ test('the rest names the servers that keep starting elections, and comes within 
   expect(notice).toContain('Nothing more happens');
   await player.runCommand('isolate n4');
   await watch(player);
-  expect(player.view.notice).toMatch(/n4 cannot get votes.*go on under Run/);
+  expect(player.view.notice).toMatch(/n4 cannot get votes.*go on under Play/);
   expect(player.view.notice).not.toContain('Nothing more happens');
   expect(player.view.endMs - endMs).toBeLessThan(1000);
 });
@@ -82,7 +84,7 @@ test('a scene of the essay rests too', async () => {
   expect(player.view.notice).toMatch(REST);
 });
 
-test('Run at a rest plays on until the next move, but Run from the past ends at the rest again', async () => {
+test('Play at a rest plays on until the next move, but Play from the past ends at the rest again', async () => {
   const player = await play([]);
   const { endMs } = player.view;
   player.seek(endMs - 100);
@@ -98,17 +100,103 @@ test('Run at a rest plays on until the next move, but Run from the past ends at 
   expect(player.view.notice).toMatch(REST);
 });
 
-test.each<[string, (player: Player) => unknown]>([
+type Act = (player: Player) => unknown;
+
+function reload(player: Player, canAutoplay = true): Promise<void> {
+  return player.open(defined(player.view.scene, 'scene').urlFragment, canAutoplay, player.saveRun());
+}
+
+/** These stop time, but are no pause. */
+const DETOURS: readonly (readonly [string, Act])[] = [
+  ['a typo', (player) => player.runCommand('crsh n1')],
+  ['a refused move', (player) => player.runCommand('crash n9')],
+  ['a local read', (player) => player.runCommand('get x on n1')],
+  ['Undo', (player) => player.undo()],
+  ['Reset', (player) => player.reset()],
+  ['a dialog, the diagram or a selected message', (player) => player.suspend()],
+  ['a reload', (player) => reload(player)],
+];
+
+async function expectMoveToPlay(player: Player, isPlaying: boolean, message = ''): Promise<void> {
+  await player.runCommand('set y 2');
+  const notice = isPlaying ? '' : expect.stringMatching(PAUSE);
+  expect(player.view, message).toMatchObject({ isPlaying, isResting: false, notice });
+}
+
+test.each(DETOURS)('a move plays after %s, at a rest and before it', async (_, detour) => {
+  const player = await play(['set x 1']);
+  for (const moment of ['at a rest', 'while time runs']) {
+    await detour(player);
+    expect(player.view.isPlaying).toBe(false);
+    await expectMoveToPlay(player, true, moment);
+  }
+});
+
+test('a move plays in a link, although its sender has gone back', async () => {
+  const player = await play(['set x 1']);
+  player.seek(player.view.nowMs - 100);
+  await player.open(defined(await player.share(), 'link'));
+  await expectMoveToPlay(player, true);
+});
+
+test.each<[string, Act]>([
   ['a pause', (player) => player.setPlaying(false)],
   ['a rewind', (player) => player.seek(player.view.nowMs - 100)],
   ['a click at the end of the timeline', (player) => player.seek(Infinity)],
   ['a step', (player) => player.step(1)],
-  ['Undo', (player) => player.undo()],
-  ['a reload', (player) => player.open('free', true, player.saveRun())],
-])('%s ends the rest, so the next move does not play', async (_, act) => {
+  ['a step back', (player) => player.step(-1)],
+])('after %s, a move says that time is paused, through every detour and until Play', async (_, pause) => {
   const player = await play(['set x 1']);
-  await act(player);
+  await pause(player);
   expect(player.view.notice).not.toMatch(REST);
+  await expectMoveToPlay(player, false);
+  for (const [name, detour] of DETOURS) {
+    await detour(player);
+    await expectMoveToPlay(player, false, name);
+  }
+
+  player.setPlaying(true);
+  player.suspend();
+  await expectMoveToPlay(player, true);
+});
+
+test.each<[string, string, Act]>([
+  ['a minute without input', 'free', (player) => player.tick(IDLE_MS)],
+  [
+    'a violation',
+    'stale-read',
+    async (player) => {
+      await player.runCommand('get x via n1');
+      await watch(player);
+      expect(player.view.violation).toBeDefined();
+    },
+  ],
+])('%s pauses through a reload, but not beyond Reset', async (_, fragment, pause) => {
+  const player = await openPlayer(fragment);
+  await pause(player);
+  await expectMoveToPlay(player, false);
+  await reload(player);
+  await expectMoveToPlay(player, false);
+  await player.reset();
+  await expectMoveToPlay(player, true);
+});
+
+test('with reduced motion, only Play starts time, and the rest promises nothing else', async () => {
+  const player = await openPlayer('free');
+  await player.open('free', false);
+  await expectMoveToPlay(player, false);
+  player.setSpeed(0.5);
+  player.setPlaying(true);
+  await watch(player);
+  expect(player.view).toMatchObject({ isResting: true, notice: expect.stringMatching(/^Time is paused/) });
+  await expectMoveToPlay(player, false);
+
+  await reload(player, true);
+  await expectMoveToPlay(player, true);
+});
+
+test('a move in a level neither starts time nor speaks of a pause', async () => {
+  const player = await openPlayer('crash-the-leader');
   await player.runCommand('crash n1');
-  expect(player.view.isPlaying).toBe(false);
+  expect(player.view).toMatchObject({ isPlaying: false, notice: '' });
 });

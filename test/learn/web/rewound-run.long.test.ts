@@ -2,6 +2,7 @@
 
 import { afterEach, describe, expect, test } from 'vitest';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
+import { PAUSED_NOTICE } from '../../../src/learn/lessons/pauses.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { listStudentCommands } from '../../../src/learn/web/play/run.ts';
 import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
@@ -21,7 +22,7 @@ async function play(moves: string, fragment = 'free'): Promise<Player> {
   for (const move of moves.split('; ').filter(Boolean)) {
     if (/^\d+$/.test(move)) await passTime(player, Number(move));
     else await player.runCommand(move);
-    expect(player.view.notice, move).toBe('');
+    expect(['', PAUSED_NOTICE], move).toContain(player.view.notice);
   }
   return player;
 }
@@ -135,7 +136,7 @@ describe('in a rewound run', () => {
     await rewind(past);
     for (const player of [present, past]) await player.runCommand(command);
 
-    expect(past.view.notice).toBe('');
+    expect(past.view.notice).toBe(PAUSED_NOTICE);
     expect(listMoves(past)).toEqual(listMoves(present));
     expect(past.view.endMs).toBeCloseTo(present.view.endMs);
   });

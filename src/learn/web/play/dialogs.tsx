@@ -160,7 +160,7 @@ function Share({ player }: PanelProps): ReactNode {
 
   useEffect(() => {
     const share = async (): Promise<void> => {
-      player.setPlaying(false);
+      player.suspend();
       const fragment = await player.share();
       if (fragment === undefined) return setStatus(player.view.notice);
       const url = new URL(`#${fragment}`, location.href).href;

@@ -6,7 +6,6 @@ import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
 import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
 import { LEVELS } from '../../lessons/levels.ts';
-import { isRestNotice } from '../../lessons/pauses.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
 import { scrollToShow } from '../common/scrolling.ts';
@@ -22,7 +21,7 @@ import { Toolbox } from './toolbox.tsx';
  */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { player, view, scene, diagram, solvedLessons } = props;
-  const { isSolved, isReplaying, lastOutcome, hintCount } = view;
+  const { isSolved, isReplaying, isResting, lastOutcome, hintCount } = view;
   const notice = isReplaying ? 'Replaying the run. It is long, so this takes a while.' : view.notice;
   const forwardingNote = findForwardingNote(view.trace, props.frame);
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
@@ -36,7 +35,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     // solved. A rest comes unasked, so it must not move the button that the student is about to press.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
-    } else if ((notice !== '' || hintCount > 0) && !isRestNotice(notice) && feedbackRef.current !== null) {
+    } else if ((notice !== '' || hintCount > 0) && (isReplaying || !isResting) && feedbackRef.current !== null) {
       scrollToShow(feedbackRef.current);
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);

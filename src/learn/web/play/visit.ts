@@ -6,6 +6,7 @@
 import {
   allowMissing,
   expectBoolean,
+  expectEnum,
   expectFields,
   expectNatural,
   expectText,
@@ -14,7 +15,7 @@ import {
 import { getEssayPlace, rememberEssayPlace } from '../common/essay-address.ts';
 import { readEntryRecord, updateEntryRecord } from '../common/history-entry.ts';
 import { getLecturePlace, rememberLecturePlace } from '../common/lecture-address.ts';
-import type { Player, SavedRun } from './player.ts';
+import { PAUSE_SOURCES, type Player, type SavedRun } from './player.ts';
 import { findTakenOverSection, PLAYTHROUGH_VALIDATOR, TIME_VALIDATOR } from './scene.ts';
 
 const RUN_VALIDATOR = expectFields({
@@ -26,6 +27,7 @@ const RUN_VALIDATOR = expectFields({
   hintCount: expectNatural(),
   answer: allowMissing(expectText()),
   notice: expectText(),
+  pausedBy: allowMissing(expectEnum(...PAUSE_SOURCES)),
 });
 const VISIT_VALIDATOR = expectFields({
   fragment: expectText(),
