@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test 
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { PARTS } from '../../../src/learn/lessons/parts.ts';
 import { defined } from '../../../src/lib/assert.ts';
+import { encodeRun } from '../../../src/sim/virtual/run-text.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { findLastPart, installIsInView, isPartInView, listLayoutFaults } from './page-probes.ts';
@@ -143,6 +144,44 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
         .map((outcome) => outcome.closest('section')?.id),
     );
     expect(blankNames).toEqual([]);
+  });
+
+  test.each([
+    ['figure-7', '#figure-7 > p'],
+    ['sheet', '.sheet-columns p'],
+  ])('a zoom of 150 %% enlarges the text of %s, which needs no scrolling sideways', async (fragment, selector) => {
+    const reader = await openPage(fragment, {});
+    const text = reader.locator(selector).first();
+    // Zoom leaves a window fewer pixels of CSS, and makes each of them larger.
+    const measure = async (width: number, height: number, zoom: number): Promise<number> => {
+      await reader.setViewportSize({ width: Math.round(width / zoom), height: Math.round(height / zoom) });
+      expect(await reader.evaluate(() => document.documentElement.scrollWidth - innerWidth)).toBe(0);
+      return zoom * (await text.evaluate((element) => Number.parseFloat(getComputedStyle(element).fontSize)));
+    };
+    for (const [width, height] of [
+      [1280, 720],
+      [1366, 650],
+      [1920, 1080],
+      [2560, 1440],
+    ] as const) {
+      const growth = (await measure(width, height, 1.5)) / (await measure(width, height, 1));
+      expect(growth, `${width}×${height}`).toBeGreaterThan(1.4);
+    }
+  });
+
+  test('the cells of the logs keep their labels after two changes of members', async () => {
+    const student = await openPage('', { viewport: { width: 1280, height: 800 } });
+    for (const moves of ['add; add', 'remove n1; remove n2', 'remove n3; replace n2', 'add; set x 1; remove n1']) {
+      const commands = moves.split('; ').map((text, i) => ({ atMs: 1000 + 500 * i, text }));
+      await student.goto('about:blank');
+      await student.goto(`${PAGE.href}#free&${await encodeRun({ hasMutant: false, commands, endMs: 2500 })}`);
+      const labels = student.locator('.logs .cell b + span');
+      await labels.getByText('C-new').first().waitFor({ state: 'attached' });
+      const unreadable = await labels.evaluateAll((all) =>
+        all.filter((each) => !each.checkVisibility() || each.scrollWidth > each.clientWidth),
+      );
+      expect(unreadable, moves).toHaveLength(0);
+    }
   });
 
   test('a projector shows no part of the prediction of a level, because it has no room for all choices', async () => {

@@ -67,7 +67,7 @@ function lacksEntry(server: ServerState, entry: LogEntry): boolean {
 /**
  * Chooses about `capacity` columns. Some indexes are always shown, even beyond that capacity: the end of each log and
  * snapshot, each commitIndex, the first index at which any two logs conflict, and `markedIndexes`. The newest indexes
- * fill the remaining columns.
+ * fill the remaining columns. The long label of a joint configuration takes the room of two.
  */
 export function chooseColumns(
   servers: readonly ServerState[],
@@ -85,12 +85,18 @@ export function chooseColumns(
     [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),
   );
 
+  const jointEntries = servers.flatMap(({ log }) => log.filter(({ command }) => command === 'C-old,new'));
+  const wideIndexes = new Set(jointEntries.map(({ index }) => index));
+  const measure = (indexes: readonly number[]): number =>
+    indexes.length + indexes.filter((index) => wideIndexes.has(index)).length;
+  const fitsWhole = lastIndex + wideIndexes.size <= capacity;
+
   // A collapsed range takes half a column.
   const oldestIndex = Math.min(lastIndex, ...servers.map(({ log }) => log[0]?.index ?? lastIndex));
   const countCollapsedRanges = (): number =>
     [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;
-  for (let index = lastIndex; index >= (lastIndex <= capacity ? 1 : oldestIndex); index--) {
-    if (lastIndex > capacity && shownIndexes.size + 1 + countCollapsedRanges() / 2 > capacity) break;
+  for (let index = lastIndex; index >= (fitsWhole ? 1 : oldestIndex); index--) {
+    if (!fitsWhole && measure([...shownIndexes, index]) + countCollapsedRanges() / 2 > capacity) break;
     shownIndexes.add(index);
   }
 
