@@ -150,6 +150,61 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     await oldTab.waitForURL(/question-1$/);
   });
 
+  // The answer of this section follows its first step, and further steps follow the answer.
+  test.each<[string, (tab: Page, url: string) => Promise<Page>]>([
+    ...['answer-1', 'step-2', 'rule-1'].map((slide): [string, (tab: Page, url: string) => Promise<Page>] => [
+      `the address of ${slide}`,
+      (tab, url) => tab.goto(`${url}/${slide}`).then(() => tab),
+    ]),
+    ['Back', (tab) => tab.goBack().then(() => tab)],
+    [
+      'a reload after a turn that has not reached the server',
+      async (tab) => {
+        await tab.route(/&reveal=/, (route) => route.abort());
+        await tab.keyboard.press('PageDown');
+        await tab.getByText('✓ Correct').waitFor();
+        return tab.reload().then(() => tab);
+      },
+    ],
+    [
+      '"Lead the class"',
+      async (tab, url) => {
+        const other = await tab.context().newPage();
+        await other.goto(`${url}/step-1`);
+        await other.locator('figure[data-kind=step]').waitFor();
+        await other.keyboard.press('PageDown');
+        await other.getByText('✓ Correct').waitFor();
+        await other.getByRole('button', { name: 'Lead the class' }).click();
+        await tab.getByRole('button', { name: 'Lead the class' }).waitFor();
+        return other;
+      },
+    ],
+  ])('after a vote, %s leads to the slide before the answer, which only a turn reveals', async (_, act) => {
+    const name = 'linearizability';
+    const tab = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
+    const url = `${server.urls[0]}#lecture/${name}`;
+    // The history has an entry of the answer, from before this window was the teacher's.
+    await tab.goto(`${url}/answer-1`);
+    await tab.getByText('✓ Correct').waitFor();
+    await tab.goto(formatTeacherLink());
+    await tab.getByText('0 joined').waitFor();
+    for (const option of ['part-2', name]) await tab.getByRole('combobox').selectOption(option);
+    const closing = tab.waitForResponse(/&close=/);
+    while (!tab.url().endsWith('step-1')) await tab.keyboard.press('PageDown');
+    await closing;
+
+    const leader = await act(tab, url);
+    await waitForPoll(leader);
+    await expect.poll(() => leader.url()).toBe(`${url}/step-1`);
+    expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining([name]));
+
+    await leader.unrouteAll();
+    await leader.keyboard.press('PageDown');
+    await expect.poll(readSummary).toHaveProperty('withheldLessons', expect.not.arrayContaining([name]));
+    await leader.reload();
+    await leader.getByText('✓ Correct').waitFor();
+  });
+
   test('a reload in the running class keeps the slide, before the run and during it', async () => {
     const tab = await openPage('about:blank');
     await showSlide(tab, 'tally-1');

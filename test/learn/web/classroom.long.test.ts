@@ -290,7 +290,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await turnTo(projector, 'answer');
     await copy.reload();
     await expectWithheld();
-    await turnTo(copy, 'answer', 'PageUp');
+    await turnTo(copy, 'answer');
     await student.getByText(VERDICT).waitFor();
 
     await stopWithholding(projector);

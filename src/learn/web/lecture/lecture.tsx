@@ -6,6 +6,7 @@ import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { type Part, PARTS } from '../../lessons/parts.ts';
 import {
   findLecturePart,
+  findSlideBeforeAnswer,
   findSlideIndex,
   formatSlideFragment,
   LECTURE_FRAGMENT,
@@ -38,7 +39,8 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
 
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
-  if (lectureClass.isAheadOfVote) setPlace({ fragment: formatQuestionFragment(slide), isReachedForwards: false });
+  const earlierFragment = findFragmentOfClass(slides, slide, lectureClass);
+  if (earlierFragment !== undefined) setPlace({ fragment: earlierFragment, isReachedForwards: false });
   const figure = useSlideFigure(slide, place.isReachedForwards);
   useSlideAddress(place.fragment);
 
@@ -132,9 +134,14 @@ function findPreviousIndex(slides: readonly Slide[], index: number, { isWithheld
   return slides.findIndex(({ chapter, kind }) => chapter.name === name && kind === 'question');
 }
 
-/** Returns the URL fragment of the question in the section of a slide. */
-function formatQuestionFragment(slide: Slide): string {
-  return formatSlideFragment({ ...slide, kind: 'question', index: 0 });
+/**
+ * The leading window is never ahead of the phones, however it has come to its slide. If it would be, this returns the
+ * URL fragment to show instead: the question while the vote is open, and afterwards the slide before the answer.
+ */
+function findFragmentOfClass(slides: readonly Slide[], slide: Slide, lectureClass: LectureClass): string | undefined {
+  if (lectureClass.isAheadOfVote) return formatSlideFragment({ ...slide, kind: 'question', index: 0 });
+  const earlierSlide = lectureClass.isAnswerAwaited ? findSlideBeforeAnswer(slides, slide) : undefined;
+  return earlierSlide && formatSlideFragment(earlierSlide);
 }
 
 /** Returns the URL fragment of the first slide of a chapter, in either part. */
