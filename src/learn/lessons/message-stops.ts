@@ -41,6 +41,8 @@ export interface MessageStop {
   readonly event: string;
   readonly message: Message;
   readonly atMs: number;
+  /** The time of the frame in which the message has arrived. */
+  readonly arrivalMs: number;
   readonly text: string;
 }
 
@@ -80,7 +82,8 @@ export function findMessageStop(
       const failedCheck = preview.checks.findLast(({ isMet }) => !isMet);
       const text = `The selected **${message.name}** from n${message.from} is about to arrive. ${preview.summary}.`;
       const atMs = Math.max(previousFrame.atMs, (message.dueMs ?? 0) - LEAD_MS);
-      return { event, message, atMs, text: `${text} ${failedCheck ? `${failedCheck.text}. ` : ''}Run to see it.` };
+      const reason = failedCheck ? `${failedCheck.text}. ` : '';
+      return { event, message, atMs, arrivalMs: frame.atMs, text: `${text} ${reason}Run to see it.` };
     }
   }
   return undefined;

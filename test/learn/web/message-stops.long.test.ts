@@ -41,6 +41,13 @@ async function openLevel(...headers: readonly string[]): Promise<Player> {
   return player;
 }
 
+async function stepBackAndOn(player: Player): Promise<void> {
+  const stopMs = player.view.nowMs;
+  await player.step(-1);
+  expect(player.view.isSolved).toBe(false);
+  while (player.view.nowMs <= stopMs) await player.step(1);
+}
+
 describe('a stop at a message', () => {
   test('shows the message before it arrives, and does not repeat when the election does', async () => {
     const player = await openLevel('goal: n3 in term 4', 'stop: refused vote');
@@ -75,6 +82,28 @@ describe('a stop at a message', () => {
     expect(player.view).toMatchObject({ stop: { event: 'refused vote' }, isSolved: false });
     await playUntilPaused(player);
     expect(player.view.isSolved).toBe(true);
+  });
+
+  test.each<[string, (player: Player) => unknown]>([
+    ['Run', playUntilPaused],
+    ['a step', (player) => player.step(1)],
+    ['the timeline', (player) => player.seek(Infinity)],
+    ['a step back and steps forward', stepBackAndOn],
+  ])('counts the win of level 5 after %s, also through a reload', async (_, goOn) => {
+    const player = await openPlayer('an-overwritten-write');
+    player.setSpeed(0.2);
+    for (const move of ['isolate n1', 'set x 1 via n1']) await player.runCommand(move);
+    while (getShownFrame(player).servers.filter(({ role }) => role === 'leader').length < 2) {
+      await playUntilPaused(player);
+    }
+    await player.runCommand('heal');
+    while (player.view.stop === undefined) await playUntilPaused(player);
+    expect(player.view.isSolved).toBe(false);
+
+    await goOn(player);
+    expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, stop: undefined, notice: '' });
+    const { view } = await reloadPlayer(player, 'an-overwritten-write');
+    expect(view).toMatchObject({ isSolved: true, nowMs: expect.closeTo(player.view.nowMs) });
   });
 
   test('is what its link opens with, and a link from before it does not show the win either', async () => {
