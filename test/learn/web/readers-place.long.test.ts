@@ -162,7 +162,7 @@ for (const [browserName, options, drive] of BROWSERS) {
       await expect.poll(() => driver.run(findCenteredSection)).toBe('figure-7');
     });
 
-    test('the arrow keys move a figure again after Back from "Take over"', async () => {
+    test('the arrow keys move a figure again after "Take over" and each way back, and after a reload', async () => {
       const driver = await drive();
       const { click, expectText } = createClicker(driver);
       const readStep = (): Promise<unknown> =>
@@ -171,14 +171,22 @@ for (const [browserName, options, drive] of BROWSERS) {
       await click('#no-op .prediction button');
       await expectText('#no-op .transport:has(input:enabled):has(a[href])', 'Take over');
 
-      // Safari gives the focus to the figure around a link that is clicked.
-      for (const focused of ['#no-op .transport a', '#no-op figure']) {
+      const takeOver = async (): Promise<void> => {
+        await click('#no-op .transport a[href]');
+        await expectText('.app nav', 'Free play');
+      };
+      const ways: readonly (readonly [focused: string, leaveAndReturn: () => Promise<unknown>])[] = [
+        ['#no-op .transport a', () => takeOver().then(() => driver.go('Back'))],
+        // Safari gives the focus to the figure around a link that is clicked.
+        ['#no-op figure', () => takeOver().then(() => driver.go('Back'))],
+        ['#no-op .transport a[href]', () => takeOver().then(() => click('.app nav a'))],
+        ['#no-op input', () => driver.go('Refresh')],
+      ];
+      for (const [focused, leaveAndReturn] of ways) {
         await driver.run(() => document.querySelector<HTMLElement>('#no-op [aria-label="Next caption"]')?.click());
         await expect.poll(readStep).toBeGreaterThan(0);
         await driver.run((query) => document.querySelector<HTMLElement>(query)?.focus(), focused);
-        await click('#no-op .transport a[href]');
-        await expectText('.app nav', 'Free play');
-        await driver.go('Back');
+        await leaveAndReturn();
         await expect.poll(readStep).toBeGreaterThan(0);
         const step = Number(await readStep());
         await driver.press('ArrowLeft');
