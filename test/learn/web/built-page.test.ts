@@ -68,6 +68,7 @@ function createWindow() {
     URLSearchParams,
     addEventListener: ignore,
     setTimeout: ignore,
+    clearTimeout: ignore,
     matchMedia: () => ({ matches: false, addEventListener: ignore }),
     CSS: { supports: () => true },
     HTMLIFrameElement: FakeNode,

@@ -2,7 +2,9 @@
 
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { waitForFrames } from './page-probes.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
@@ -100,12 +102,20 @@ describe('a figure', NEEDS_CHROMIUM, () => {
     expect(await section.locator('.outcome').innerText()).toContain(`Your prediction was ${verdict}.`);
   });
 
-  test('takes ← and → wherever the focus is in it, and leaves the other keys alone', async () => {
+  test('takes ← and → wherever the focus is, and leaves the other keys alone', async () => {
     const page = await openPage('figure-7');
     const figure = page.locator('#figure-7 figure');
     const slider = await play(page, 'figure-7');
     const answer = await slider.inputValue();
-    const takeFocus = [() => figure.locator('.picture').click(), () => figure.getByRole('link').last().focus()];
+    const takeFocus = [
+      () => figure.locator('.picture').click(),
+      () => figure.getByRole('link').last().focus(),
+      () => slider.focus(),
+      () => page.locator('#figure-7 h1').click(),
+      () => page.getByRole('button', { name: 'Switch theme' }).click(),
+      () => page.getByRole('link', { name: 'Essay', exact: true }).focus(),
+      () => page.reload().then(() => slider.waitFor()),
+    ];
     for (const focus of takeFocus) {
       await focus();
       await page.keyboard.press('ArrowRight');
@@ -114,12 +124,67 @@ describe('a figure', NEEDS_CHROMIUM, () => {
       expect(await slider.inputValue()).toBe(answer);
     }
 
+    await page.getByRole('button', { name: 'Levels' }).click();
+    for (const key of ['ArrowRight', 'Escape']) await page.keyboard.press(key);
+    expect(await slider.inputValue()).toBe(answer);
+
     const before = await page.evaluate(() => scrollY);
     await page.keyboard.press('ArrowDown');
     await expect.poll(() => page.evaluate(() => scrollY)).toBeGreaterThan(before);
-    await page.locator('#figure-7 h1').click();
-    await page.keyboard.press('ArrowRight');
-    expect(await slider.inputValue()).toBe(answer);
+  });
+
+  test('takes ← only while it is in view, and only if no other figure is the reader’s', async () => {
+    const page = await openPage('figure-7');
+    const sliders = [await play(page, 'figure-7'), await play(page, 'persistent-state')] as const;
+    const listMoved = async (focus: Locator, shownName: string): Promise<boolean[]> => {
+      for (const slider of sliders) await slider.press('End');
+      const before = await Promise.all(sliders.map((slider) => slider.inputValue()));
+      await focus.focus();
+      await page.locator(`#${shownName}`).evaluate((section) => section.scrollIntoView());
+      await page.keyboard.press('ArrowLeft');
+      return Promise.all(sliders.map(async (slider, i) => (await slider.inputValue()) !== before[i]));
+    };
+    expect(await listMoved(sliders[0], 'persistent-state')).toEqual([false, true]);
+    expect(await listMoved(sliders[1], 'figure-7')).toEqual([true, false]);
+    expect(await listMoved(sliders[1], 'snapshots')).toEqual([false, false]);
+
+    // This window shows both figures whole.
+    await page.setViewportSize({ width: 1280, height: 1440 });
+    expect(await listMoved(page.locator('#persistent-state figure'), 'figure-7')).toEqual([false, true]);
+    expect(await listMoved(page.getByRole('button', { name: 'Switch theme' }), 'figure-7')).toEqual([true, false]);
+  });
+
+  test('is taken over as a cluster with its moves, also at a violation, and no earlier cluster comes first', async () => {
+    const page = await openPage('figure-7');
+    await page.evaluate(() => {
+      new MutationObserver(() => {
+        const badge = document.querySelector('.app .verdict.off')?.textContent;
+        if (badge !== undefined) document.body.dataset['firstBadge'] ??= badge;
+      }).observe(document.body, { childList: true, subtree: true });
+    });
+    const expectCluster = async (): Promise<void> => {
+      await page.locator('.app[aria-busy=false] .verdict.bad').waitFor();
+      expect(await page.locator('.inspector-actions button').count()).toBeGreaterThan(0);
+    };
+
+    const sections = SECOND_PART.sections.filter(({ mutantName }) => mutantName !== undefined);
+    for (const { name } of sampleRows(sections, 3)) {
+      await goToSection(page, name);
+      await play(page, name);
+      const mark = await page.locator(`#${name} .rule-mark`).innerText();
+      await page.evaluate(() => delete document.body.dataset['firstBadge']);
+      await page.locator(`#${name}`).getByRole('link', { name: 'Take over' }).click();
+      await expectCluster();
+      expect(await page.locator('body').getAttribute('data-first-badge')).toContain(mark);
+    }
+
+    await page.getByRole('button', { name: /^Crash/ }).click();
+    await page.getByText('Time is paused').waitFor();
+    await page.getByRole('button', { name: 'Undo' }).click();
+    await page.getByText('Undone').waitFor();
+    await expectCluster();
+    await page.reload();
+    await expectCluster();
   });
 
   test.each([

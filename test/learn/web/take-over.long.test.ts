@@ -76,6 +76,28 @@ test.each(RUNS)('no still of $name links to a moment at which the next event has
   expect(lateStills).toEqual([]);
 });
 
+test('a violation is new if the student causes it or a link shares it, but not if it comes with a figure', async () => {
+  const recording = await recordSection(
+    defined(
+      RUNS.find(({ name }) => name === 'stale-read'),
+      'run',
+    ),
+  );
+  const openStill = (index: number): Promise<Player> =>
+    openPlayer(defined(createStillFragment(recording, at(recording.stills, index)), 'fragment'));
+  const late = await openStill(recording.stills.length - 1);
+  expect(late.view).toMatchObject({ violation: { property: 'Linearizability' }, isViolationNew: false });
+  await late.runCommand('crash n3');
+  expect(late.view).toMatchObject({ isPlaying: true, isViolationNew: false });
+
+  const early = await openStill(0);
+  await early.runCommand('get x via n1');
+  await playUntilPaused(early);
+  for (const { view } of [early, await openPlayer(defined(await early.share(), 'link'))]) {
+    expect(view).toMatchObject({ violation: { property: 'Linearizability' }, isViolationNew: true });
+  }
+});
+
 test('a run that was taken over can be shared', async () => {
   const recording = await recordSection(
     defined(

@@ -79,13 +79,13 @@ export function trimPunctuation(fragment: string): string {
 
 /**
  * Returns the scene that a fragment names, the shared run if the fragment contains one, and the time to show if that
- * run is rewound.
+ * run is rewound. A run that ends at a moment of its own is that of a figure, which the reader has taken over.
  *
  * @throws OxideError that says what is wrong with the link
  */
 export async function parseUrlFragment(
   fragment: string,
-): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough; viewMs?: number }> {
+): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough; viewMs?: number; isTakenOver?: boolean }> {
   const [sceneFragment = '', runText, moment] = trimPunctuation(fragment).split(RUN_SEPARATOR, 3);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
@@ -99,7 +99,8 @@ export async function parseUrlFragment(
   if (moment?.startsWith(VIEW_PREFIX)) {
     return { scene: sharedScene, sharedPlaythrough: { commands, endMs }, viewMs: parseViewMoment(moment, endMs) };
   }
-  return { scene: sharedScene, sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment) };
+  const sharedPlaythrough = cutPlaythrough({ commands, endMs }, moment);
+  return { scene: sharedScene, sharedPlaythrough, isTakenOver: moment !== undefined };
 }
 
 /** Names the time that a rewound run shows, as in `at-350.5`. It is not rounded, which could show another frame. */
