@@ -99,6 +99,8 @@ export const GLOSSARY: readonly {
       'A rejection says where the logs may agree, so that the leader can lower `nextIndex` by more than one (end of §5.3).',
     forwarding:
       'In the paper, a follower rejects a client and redirects it to the leader (§5.1, §8). Our followers forward a write to the leader. They answer a read themselves, after asking the leader for its `commitIndex` (thesis §6.4).',
+    handover:
+      'A leader that is to be removed first transfers its leadership to another server (thesis §3.10). In the paper it leads until C-new is committed, and only then steps down (§6).',
     'saved commitIndex':
       'In the essay, the levels and free play, `commitIndex` restarts at 0 or at the end of the snapshot. The real store, and a run shared from its dashboard, restart from a saved value.',
     pipelining:

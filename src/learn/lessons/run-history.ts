@@ -51,7 +51,8 @@ export function readHistory(trace: Trace): History {
     }
     for (const server of servers) {
       const before = findServer(trace, frameIndex - 1, server.id);
-      if (server !== before) events.push(...listChanges(before, server, frameIndex));
+      if (server === before || isBeingRemoved(trace, frameIndex, server.id)) continue;
+      events.push(...listChanges(before, server, frameIndex));
     }
   }
   return { trace, events, deliveries };
@@ -95,6 +96,12 @@ function listChanges(before: ServerState | undefined, server: ServerState, frame
 /** Returns the state of a server in a frame. */
 export function findServer(trace: Trace, frameIndex: number, id: number): ServerState | undefined {
   return trace[frameIndex]?.servers.find((server) => server.id === id);
+}
+
+/** Whether a server is switched off in this frame because it leaves the cluster. That looks like a crash, but is none. */
+export function isBeingRemoved(trace: Trace, frameIndex: number, id: number): boolean {
+  const isLastAtThisTime = trace[frameIndex + 1]?.atMs !== trace[frameIndex]?.atMs;
+  return !isLastAtThisTime && findServer(trace, frameIndex + 1, id) === undefined;
 }
 
 /** Returns the entry at an index, unless the log ends before it or a snapshot has replaced it. */

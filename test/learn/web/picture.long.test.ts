@@ -3,13 +3,16 @@
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { afterEach, expect, test } from 'vitest';
+import { buildDiagramContent } from '../../../src/learn/lessons/diagram-content.ts';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { formatText } from '../../../src/learn/web/common/prose.tsx';
 import { recordSection } from '../../../src/learn/web/essay/recording.ts';
-import { findForwardingNote } from '../../../src/learn/web/pictures/client-corner.tsx';
 import { Cluster } from '../../../src/learn/web/pictures/cluster-picture.tsx';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
+import { DiagramSteps, SpaceTimeDiagram } from '../../../src/learn/web/pictures/space-time.tsx';
+import { Timeline } from '../../../src/learn/web/pictures/timeline-bar.tsx';
 import { Votes } from '../../../src/learn/web/pictures/votes.tsx';
+import { findForwardingNote, findHandoverNote } from '../../../src/learn/web/play/paper-notes.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';
@@ -109,6 +112,72 @@ test('the note on redirection is gone once that follower leads', async () => {
   await playUntil(player, () => findNote() !== undefined);
   await playUntil(player, () => getServer(player, 2).role === 'leader');
   expect(findNote()).toBeUndefined();
+});
+
+test.each(['crash n5', 'isolate n1', 'timeout n2', 'clock n1 slow', 'snapshot n1'])(
+  'the note on redirection is gone after the move "%s"',
+  async (move) => {
+    const player = await openPlayer('free');
+    await player.runCommand('set x 1 via n4');
+    await playUntil(player, () => player.view.lastOutcome.includes('ok'));
+    expect(findForwardingNote(player.view.trace, getFrame(player))).toMatch(/^n4 got a request/);
+    await player.runCommand(move);
+    expect(findForwardingNote(player.view.trace, getFrame(player))).toBeUndefined();
+  },
+);
+
+/** Makes moves in free play, in which n3 leads, and plays until they have had all their effects. */
+async function playMoves(moves: string): Promise<Player> {
+  const player = await openPlayer('free');
+  for (const move of moves.split('; ')) await player.runCommand(move);
+  await playUntil(player, () => !player.view.isPlaying);
+  return player;
+}
+
+test.each([
+  ['remove leader', true],
+  ['replace n3', true],
+  ['remove n3; remove n5', true],
+  ['remove n2', false],
+  ['transfer n1', false],
+])('after "%s", whether the page says that n3 hands over unlike in the paper is %s', async (moves, isSaid) => {
+  const player = await playMoves(moves);
+  const findNote = (): string | undefined => findHandoverNote(player.view.trace, getFrame(player));
+  expect(findNote()).toEqual(isSaid ? expect.stringMatching(/^n3 hands over.*§6/) : undefined);
+  await player.runCommand('set x 1');
+  expect(findNote()).toBeUndefined();
+});
+
+test.each([
+  ['remove leader', ['n3 is removed']],
+  ['replace n5', ['n5 is removed']],
+  ['crash n2; remove n2', ['n2 crashes', 'n2 is removed']],
+])('after "%s", the timeline and the diagram call only a crash a crash', async (moves, marks) => {
+  const { view } = await playMoves(moves);
+  const controls = { onSeek: () => {}, onPlayPause: () => {}, onStep: () => {} };
+  const timeline = renderToStaticMarkup(createElement(Timeline, { ...view, ...controls }));
+  expect(timeline.match(/n\d (?:crashes|is removed)/g)).toEqual(marks);
+
+  const content = buildDiagramContent(view.trace, undefined, undefined);
+  const diagram = renderToStaticMarkup(
+    [SpaceTimeDiagram, DiagramSteps].map((part) => createElement(part, { content })),
+  );
+  expect(/crash/.test(diagram)).toBe(moves.includes('crash'));
+});
+
+test.each([
+  [undefined, /survives: currentTerm, votedFor and the log/],
+  ['longest-log-wins', /survives: currentTerm, votedFor and the log/],
+  ['forgets-its-vote', /“persistent votedFor” is off, so it can lose votedFor/],
+  ['log-without-sync', /“stable storage” is off/],
+  ['replies-before-sync', /“stable storage” is off/],
+  ['snapshot-without-sync', /can lose its snapshot/],
+  ['truncates-at-damage', /can lose entries/],
+])('the panel of a crashed server says what survives with the mutant %s', async (mutantName, text) => {
+  const player = await openPlayer('free');
+  await player.runCommand('crash n1');
+  const props = { frame: getFrame(player), selection: { kind: 'server', id: 1 }, mutantName } as const;
+  expect(stripTags(renderToStaticMarkup(createElement(Inspector, props)))).toMatch(text);
 });
 
 test('replicas and votes are counted separately in both configurations of joint consensus', async () => {

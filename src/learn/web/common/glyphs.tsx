@@ -47,6 +47,7 @@ export function useIsPhone(): boolean {
 const ICONS = {
   check: 'M3.5 8.5l3 3 6-7',
   cross: 'M4 4l8 8M12 4l-8 8',
+  minus: 'M3.5 8h9',
   down: 'M4 6l4 4 4-4',
   play: 'M5 3v10l8-5z',
   pause: 'M5.5 3.5v9M10.5 3.5v9',

@@ -3,7 +3,6 @@
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../../script/executor.ts';
 import { formatRequest } from '../../../sim/trace/trace-clients.ts';
-import { isSentForClient } from '../../../sim/trace/trace-messages.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import { PositionedGroup, Box } from '../common/glyphs.tsx';
 
@@ -39,18 +38,6 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
       </text>
     </PositionedGroup>
   );
-}
-
-/**
- * Says how the servers differ from the paper if a follower in `frame` has turned to the leader since the latest
- * request.
- */
-export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
-  const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
-  const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));
-  const [message] = frames.slice(requestIndex).flatMap(({ sent }) => sent.filter(isSentForClient));
-  const sender = frame.servers.find(({ id }) => id === message?.from);
-  return sender?.role === 'follower' ? `n${sender.id} got a request as a follower. ${message?.note}` : undefined;
 }
 
 function shorten(text: string): string {

@@ -2,6 +2,7 @@
 
 import { type ReactNode, useState } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/trace/trace.ts';
+import { describeCrash } from '../../lessons/rules.ts';
 import { findLogEnd } from '../../lessons/run-history.ts';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
 import { formatText, wrapText } from '../common/prose.tsx';
@@ -25,6 +26,8 @@ interface InspectorProps {
    */
   readonly isStudentCode?: boolean;
   readonly hasPreVote?: boolean;
+  /** Names the rule that is switched off, if one is. */
+  readonly mutantName?: string | undefined;
 }
 
 /** Shows the selection, and the actions that are possible on it. */
@@ -83,7 +86,7 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
 }
 
 function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNode {
-  const { server, frame, actions = [], isStudentCode = false, hasPreVote = false } = props;
+  const { server, isStudentCode = false } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const logEnd = findLogEnd(server);
   const state = {
@@ -107,26 +110,19 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      {!isStudentCode && <p>{formatText(describeSituation(server, frame, hasPreVote, actions))}</p>}
+      {!isStudentCode && <p>{formatText(describeSituation(server, props))}</p>}
     </>
   );
 }
 
 /** Describes what a server is doing or waiting for. */
-function describeSituation(
-  server: ServerState,
-  frame: Frame,
-  hasPreVote: boolean,
-  actions: readonly ToolAction[],
-): string {
+function describeSituation(server: ServerState, props: InspectorProps): string {
+  const { frame, actions = [], hasPreVote = false, mutantName } = props;
   const { id, status, role, membership, votes, commitIndex, progress, exclusion } = server;
   if (status === 'crashed' && server.isWiped === true) {
     return 'Its disk was wiped, so it has also lost `currentTerm`, `votedFor` and the log.';
   }
-  if (status === 'crashed') {
-    const survivors = 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log.';
-    return `${survivors} The rest is volatile (Figure 2).`;
-  }
+  if (status === 'crashed') return describeCrash(mutantName);
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
   if (exclusion !== undefined) {
     const reason = exclusion === 'refused' ? 'so its peers refuse it' : 'and waits for its peers';

@@ -8,14 +8,14 @@ import { at } from '../../../lib/assert.ts';
 import type { Frame, LogEntry } from '../../../sim/trace/trace.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import type { Step } from '../../lessons/diagram-steps.ts';
-import { type Delivery, isLeading, listEvents } from '../../lessons/run-history.ts';
+import { type Delivery, isBeingRemoved, isLeading, listEvents } from '../../lessons/run-history.ts';
 
 /**
  * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message
  * or step in the diagram share one band, from `firstTerm` to `lastTerm`.
  */
 export interface Band {
-  readonly kind: 'follower' | 'leader' | 'crashed';
+  readonly kind: 'follower' | 'leader' | 'crashed' | 'removed';
   readonly firstTerm: number;
   lastTerm: number;
 }
@@ -124,7 +124,8 @@ function collectLaneEvents(
       cuts.set(id, cutPeers.join());
 
       const kindIfUp = isLeading(server) ? 'leader' : 'follower';
-      const kind = server.status === 'crashed' ? 'crashed' : kindIfUp;
+      const kindIfKept = server.status === 'crashed' ? 'crashed' : kindIfUp;
+      const kind = isBeingRemoved(history.trace, frameIndex, id) ? 'removed' : kindIfKept;
       const band = bands.get(id);
       if (band?.kind === kind && (kind === 'crashed' || band.lastTerm === firstTerm)) continue;
       const canExtendBand =
@@ -173,7 +174,7 @@ function chooseCalloutSide(steps: DiagramContent['steps'], stepIndex: number, se
 }
 
 function measureBandLabel(band: Band, isVertical: boolean): number {
-  if (band.kind === 'crashed') return 24;
+  if (band.kind === 'crashed' || band.kind === 'removed') return 24;
   if (isVertical) return band.kind === 'leader' ? 36 : 22;
   return formatTerms(band).length * 8 + (band.kind === 'leader' ? 32 : 12);
 }

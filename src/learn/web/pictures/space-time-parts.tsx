@@ -114,14 +114,19 @@ function LaneBand(props: {
 }): ReactNode {
   const { geometry, id, band, start, end, labelLength } = props;
   const { toPoint, isPhone } = geometry;
-  if (band.kind === 'crashed') {
+  if (band.kind === 'crashed' || band.kind === 'removed') {
     return (
       <g>
         <Line from={toPoint(id, start + 22)} to={toPoint(id, end)} className="down" />
-        <SvgIcon name="cross" at={toPoint(id, start + 11)} color="var(--ink)" size={18} />
+        <SvgIcon
+          name={band.kind === 'crashed' ? 'cross' : 'minus'}
+          at={toPoint(id, start + 11)}
+          color="var(--ink)"
+          size={18}
+        />
         {labelLength > 84 && (
           <Label at={toPoint(id, (start + 18 + end) / 2)} className="halo">
-            crashed
+            {band.kind}
           </Label>
         )}
       </g>

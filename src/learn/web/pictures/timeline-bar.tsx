@@ -2,6 +2,7 @@
 
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../../sim/trace/trace.ts';
+import { isBeingRemoved } from '../../lessons/run-history.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from '../common/glyphs.tsx';
 import { wrapText } from '../common/prose.tsx';
 
@@ -163,6 +164,9 @@ function summarizeTrace(trace: Trace): TraceSummary {
     if (faultCountChange > 0) markers.push({ atMs, icon: 'cut', text: 'Links fail' });
     if (faultCountChange < 0) markers.push({ atMs, icon: 'check', text: 'Links are repaired' });
 
+    for (const { id } of previousFrame?.servers ?? []) {
+      if (!servers.some((each) => each.id === id)) markers.push({ atMs, icon: 'minus', text: `n${id} is removed` });
+    }
     for (const server of servers === previousFrame?.servers ? [] : servers) {
       const { id, role, status, currentTerm: term } = server;
       const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
@@ -172,7 +176,7 @@ function summarizeTrace(trace: Trace): TraceSummary {
       }
 
       const isWiped = server.isWiped === true && previousState.isWiped !== true;
-      if (status === previousState.status && !isWiped) continue;
+      if ((status === previousState.status && !isWiped) || isBeingRemoved(trace, i, id)) continue;
       const downText = isWiped ? 'is wiped' : 'crashes';
       if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} ${downText}` });
       else if (status === 'frozen') markers.push({ atMs, icon: 'pause', text: `n${id} freezes` });

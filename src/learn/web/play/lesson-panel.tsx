@@ -9,9 +9,9 @@ import { LEVELS } from '../../lessons/levels.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
 import { scrollToShow } from '../common/scrolling.ts';
-import { findForwardingNote } from '../pictures/client-corner.tsx';
 import { DiagramSteps } from '../pictures/space-time.tsx';
 import type { PanelProps } from './dialogs.tsx';
+import { findForwardingNote, findHandoverNote } from './paper-notes.ts';
 import type { Scene } from './scene.ts';
 import { Toolbox } from './toolbox.tsx';
 
@@ -23,7 +23,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const { player, view, scene, diagram, solvedLessons } = props;
   const { isSolved, isReplaying, isResting, lastOutcome, hintCount } = view;
   const notice = isReplaying ? 'Replaying the run. It is long, so this takes a while.' : view.notice;
-  const forwardingNote = findForwardingNote(view.trace, props.frame);
+  const paperNotes = [findForwardingNote, findHandoverNote].map((find) => find(view.trace, props.frame));
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
   const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
   const isDiagramShown = diagram !== undefined;
@@ -71,7 +71,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
           <Paragraphs
-            texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, forwardingNote])]}
+            texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, ...paperNotes])]}
           />
           {isReplaying && <button onClick={() => player.giveUpReplay()}>Give up</button>}
         </div>
