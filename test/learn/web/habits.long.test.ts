@@ -368,6 +368,16 @@ describe('habits', NEEDS_CHROMIUM, () => {
     await expectKept(page, () => isInView(rule), resizeTo(1536), resizeTo(700));
   });
 
+  test('zoom keeps the middle of the window, although it moves no text', async () => {
+    const page = await openPage('sheet');
+    const rule = findSheetRule(page);
+    await page.setViewportSize({ width: 2560, height: 1300 });
+    await scrollToMiddle(rule);
+    await settle(page);
+    await page.setViewportSize({ width: 1280, height: 650 });
+    await expect.poll(() => isInView(rule)).toBe(true);
+  });
+
   test('a resize that moves no text, as by the address bar of a phone, does not scroll', async () => {
     const page = await openPage('sheet');
     await page.setViewportSize({ width: 390, height: 664 });

@@ -1,7 +1,7 @@
 /**
  * Keeps the reader's place in every view that scrolls: through a resize and a print, and for each entry of the history
  * through Back, Forward and a reload. The browser cannot do that, because it restores a scroll position before the
- * page has drawn the view, and counts in pixels although the text grows with the window.
+ * page has drawn the view, and counts in pixels although the text moves with the size of the window.
  */
 
 import { allowMissing, expectFields, expectNumber, expectText, tryValidate } from '../../../lib/validate.ts';
@@ -24,6 +24,11 @@ const PLACE_VALIDATOR = expectFields({
 });
 type Place = ReturnType<typeof PLACE_VALIDATOR>;
 
+interface WindowSize {
+  readonly width: number;
+  readonly height: number;
+}
+
 /** The point of the text that is in the middle of the window. */
 interface Point {
   readonly part: Element;
@@ -31,7 +36,7 @@ interface Point {
   readonly share: number;
   /** The distance of that point from the top of the page. It changes only with the layout. */
   readonly offsetPx: number;
-  readonly windowSize: string;
+  readonly windowSize: WindowSize;
 }
 
 let point: Point | undefined;
@@ -45,8 +50,8 @@ let isArriving = false;
  */
 let arrival: { readonly repeat: () => void; readonly scrollPx: number } | undefined;
 
-function measureWindow(): string {
-  return `${innerWidth}×${innerHeight}`;
+function measureWindow(): WindowSize {
+  return { width: innerWidth, height: innerHeight };
 }
 
 function rememberPoint(): void {
@@ -79,14 +84,18 @@ function scrollToPoint(target: Pick<Point, 'part' | 'share'>): void {
 function updatePoint(): void {
   if (point?.part.isConnected !== true) return rememberPoint();
 
-  // A phone that hides its address bar resizes the window while the reader scrolls, but that moves no text.
+  // A phone that hides its address bar resizes the window while the reader scrolls, but that moves no text. Zoom may
+  // move none either, but it also changes the width.
   const offsetPx = locatePoint(point);
   const windowSize = measureWindow();
   const hasTextMoved = Math.abs(offsetPx - point.offsetPx) > 1;
-  if (windowSize !== point.windowSize && hasTextMoved) scrollToPoint(point);
+  const { width, height } = point.windowSize;
+  if (width !== windowSize.width || (height !== windowSize.height && hasTextMoved)) scrollToPoint(point);
 
-  // The point is kept until the reader scrolls on, even if it is now in the other column.
-  const isAtPoint = Math.abs(offsetPx - (scrollY + innerHeight / 2)) <= 1;
+  // The point is kept until the reader scrolls on, even if it is now in the other column, or too near the end of the
+  // page to be in the middle.
+  const scrollPxMax = document.documentElement.scrollHeight - innerHeight;
+  const isAtPoint = Math.abs(Math.min(offsetPx - innerHeight / 2, scrollPxMax) - scrollY) <= 1;
   if (isAtPoint) point = { ...point, offsetPx, windowSize };
   else rememberPoint();
 }
