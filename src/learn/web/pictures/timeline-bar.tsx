@@ -164,10 +164,11 @@ function summarizeTrace(trace: Trace): TraceSummary {
     if (faultCountChange > 0) markers.push({ atMs, icon: 'cut', text: 'Links fail' });
     if (faultCountChange < 0) markers.push({ atMs, icon: 'check', text: 'Links are repaired' });
 
+    if (servers === previousFrame?.servers) continue;
     for (const { id } of previousFrame?.servers ?? []) {
       if (!servers.some((each) => each.id === id)) markers.push({ atMs, icon: 'minus', text: `n${id} is removed` });
     }
-    for (const server of servers === previousFrame?.servers ? [] : servers) {
+    for (const server of servers) {
       const { id, role, status, currentTerm: term } = server;
       const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
       if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs });
