@@ -156,6 +156,10 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
   test('shows on a phone why free play rests, and moves no button for that', async () => {
     const page = await openPage('free', 390);
+    // With reduced motion, no move would play up to its rest.
+    await page.emulateMedia({ reducedMotion: 'no-preference' });
+    await page.reload();
+    await click(page, 'More tools');
     await page.getByLabel('Speed').selectOption('1');
     await page.evaluate(() => scrollTo(0, 0));
     const button = page.locator('.toolbox button').first();

@@ -324,6 +324,38 @@ describe('habits', NEEDS_CHROMIUM, () => {
     await expectMoves(page, 1);
   });
 
+  test('in free play, a move plays after each look aside, and only a pause outlasts a reload', async () => {
+    const page = await openPage('sheet');
+    await page.emulateMedia({ reducedMotion: 'no-preference' });
+    await page.goto(`${PAGE}#free`);
+    const makeMove = (): Promise<void> => page.getByRole('button', { name: /^set x/ }).click();
+    const pressKeys = async (...keys: readonly string[]): Promise<void> => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    const looks: readonly (() => Promise<unknown>)[] = [
+      () => click(page, 'Share').then(() => click(page, 'Close')),
+      () => pressKeys('v', 'v'),
+      () => pressKeys('m', '3'),
+      () => page.reload(),
+    ];
+    await settle(page);
+    // At the lowest speed, the run reaches no rest.
+    await pressKeys('[', '[', '[');
+    for (const look of looks) {
+      await makeMove();
+      await page.getByRole('button', { name: 'Pause' }).waitFor();
+      await page.locator('.message').first().waitFor({ state: 'attached' });
+      await look();
+      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    }
+
+    await makeMove();
+    await click(page, 'Pause');
+    await page.reload();
+    await makeMove();
+    await page.getByText('Time is paused. Press Play').waitFor();
+  });
+
   test('"Back to the lecture" outlasts a reload, and free play comes back paused', async () => {
     const page = await openPage('lecture/request-vote/step-1');
     await page.getByRole('link', { name: 'Take over' }).click();

@@ -149,7 +149,7 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
   test.each([
     ['figure-7', '#figure-7 > p'],
     ['sheet', '.sheet-columns p'],
-  ])('a zoom of 150 %% enlarges the text of %s, which needs no scrolling sideways', async (fragment, selector) => {
+  ])('zoom enlarges the text of %s, which needs no scrolling sideways', async (fragment, selector) => {
     const reader = await openPage(fragment, {});
     const text = reader.locator(selector).first();
     // Zoom leaves a window fewer pixels of CSS, and makes each of them larger.
@@ -182,6 +182,14 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       );
       expect(unreadable, moves).toHaveLength(0);
     }
+  });
+
+  test('the panel of a crashed server names the rule that costs it a field', async () => {
+    const student = await openPage('persistent-state', {});
+    await student.locator('#persistent-state .transport a[href]').click();
+    await student.getByRole('button', { name: /^Crash/ }).click();
+    await student.getByRole('region', { name: 'Selection' }).getByText('“persistent votedFor” is off').waitFor();
+    expect(await student.getByText('survives').count()).toBe(0);
   });
 
   test('a projector shows no part of the prediction of a level, because it has no room for all choices', async () => {
