@@ -324,6 +324,38 @@ describe('habits', NEEDS_CHROMIUM, () => {
     await expectMoves(page, 1);
   });
 
+  test('in free play, a move plays after each look aside, and only a pause outlasts a reload', async () => {
+    const page = await openPage('sheet');
+    await page.emulateMedia({ reducedMotion: 'no-preference' });
+    await page.goto(`${PAGE}#free`);
+    const makeMove = (): Promise<void> => page.getByRole('button', { name: /^set x/ }).click();
+    const pressKeys = async (...keys: readonly string[]): Promise<void> => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    const looks: readonly (() => Promise<unknown>)[] = [
+      () => click(page, 'Share').then(() => click(page, 'Close')),
+      () => pressKeys('v', 'v'),
+      () => pressKeys('m', '3'),
+      () => page.reload(),
+    ];
+    await settle(page);
+    // At the lowest speed, the run reaches no rest.
+    await pressKeys('[', '[', '[');
+    for (const look of looks) {
+      await makeMove();
+      await page.getByRole('button', { name: 'Pause' }).waitFor();
+      await page.locator('.message').first().waitFor({ state: 'attached' });
+      await look();
+      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    }
+
+    await makeMove();
+    await click(page, 'Pause');
+    await page.reload();
+    await makeMove();
+    await page.getByText('Time is paused. Press Play').waitFor();
+  });
+
   test('"Back to the lecture" outlasts a reload, and free play comes back paused', async () => {
     const page = await openPage('lecture/request-vote/step-1');
     await page.getByRole('link', { name: 'Take over' }).click();
@@ -366,6 +398,16 @@ describe('habits', NEEDS_CHROMIUM, () => {
     await scrollToMiddle(rule);
     await settle(page);
     await expectKept(page, () => isInView(rule), resizeTo(1536), resizeTo(700));
+  });
+
+  test('zoom keeps the middle of the window, although it moves no text', async () => {
+    const page = await openPage('sheet');
+    const rule = findSheetRule(page);
+    await page.setViewportSize({ width: 2560, height: 1300 });
+    await scrollToMiddle(rule);
+    await settle(page);
+    await page.setViewportSize({ width: 1280, height: 650 });
+    await expect.poll(() => isInView(rule)).toBe(true);
   });
 
   test('a resize that moves no text, as by the address bar of a phone, does not scroll', async () => {

@@ -6,13 +6,12 @@ import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
 import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
 import { LEVELS } from '../../lessons/levels.ts';
-import { isRestNotice } from '../../lessons/pauses.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
 import { scrollToShow } from '../common/scrolling.ts';
-import { findForwardingNote } from '../pictures/client-corner.tsx';
 import { DiagramSteps } from '../pictures/space-time.tsx';
 import type { PanelProps } from './dialogs.tsx';
+import { findForwardingNote, findHandoverNote } from './paper-notes.ts';
 import type { Scene } from './scene.ts';
 import { Toolbox } from './toolbox.tsx';
 
@@ -22,9 +21,9 @@ import { Toolbox } from './toolbox.tsx';
  */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { player, view, scene, diagram, solvedLessons } = props;
-  const { isSolved, isReplaying, lastOutcome, hintCount } = view;
+  const { isSolved, isReplaying, isResting, lastOutcome, hintCount } = view;
   const notice = isReplaying ? 'Replaying the run. It is long, so this takes a while.' : view.notice;
-  const forwardingNote = findForwardingNote(view.trace, props.frame);
+  const paperNotes = [findForwardingNote, findHandoverNote].map((find) => find(view.trace, props.frame));
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
   const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
   const isDiagramShown = diagram !== undefined;
@@ -36,7 +35,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     // solved. A rest comes unasked, so it must not move the button that the student is about to press.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
-    } else if ((notice !== '' || hintCount > 0) && !isRestNotice(notice) && feedbackRef.current !== null) {
+    } else if ((notice !== '' || hintCount > 0) && (isReplaying || !isResting) && feedbackRef.current !== null) {
       scrollToShow(feedbackRef.current);
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
@@ -72,7 +71,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
           <Paragraphs
-            texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, forwardingNote])]}
+            texts={[hint && `**${hintLabel}:** ${hint}`, notice, ...(isDiagramShown ? [] : [outcome, ...paperNotes])]}
           />
           {isReplaying && <button onClick={() => player.giveUpReplay()}>Give up</button>}
         </div>
