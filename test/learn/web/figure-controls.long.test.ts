@@ -136,11 +136,13 @@ describe('a figure', NEEDS_CHROMIUM, () => {
   test('takes ← only while it is in view, and only if no other figure is the reader’s', async () => {
     const page = await openPage('figure-7');
     const sliders = [await play(page, 'figure-7'), await play(page, 'persistent-state')] as const;
-    const listMoved = async (focus: Locator, shownName: string): Promise<boolean[]> => {
+    const listMoved = async (focus: Locator, shownName: string, isCut = false): Promise<boolean[]> => {
       for (const slider of sliders) await slider.press('End');
       const before = await Promise.all(sliders.map((slider) => slider.inputValue()));
       await focus.focus();
       await page.locator(`#${shownName}`).evaluate((section) => section.scrollIntoView());
+      // A figure sticks to the top of the window until the end of its section pushes it out.
+      if (isCut) await page.evaluate(() => scrollBy(0, 330));
       await page.keyboard.press('ArrowLeft');
       return Promise.all(sliders.map(async (slider, i) => (await slider.inputValue()) !== before[i]));
     };
@@ -152,6 +154,9 @@ describe('a figure', NEEDS_CHROMIUM, () => {
     await page.setViewportSize({ width: 1280, height: 1440 });
     expect(await listMoved(page.locator('#persistent-state figure'), 'figure-7')).toEqual([false, true]);
     expect(await listMoved(page.getByRole('button', { name: 'Switch theme' }), 'figure-7')).toEqual([true, false]);
+
+    // The reader works with the first figure, although the window cuts off its top.
+    expect(await listMoved(page.locator('#figure-7 figure'), 'figure-7', true)).toEqual([true, false]);
   });
 
   test('is taken over as a cluster with its moves, also at a violation, and no earlier cluster comes first', async () => {

@@ -11,19 +11,20 @@ function measureVisiblePercent(element: Element): number {
 }
 
 /**
- * Returns the figure of which the window shows the largest share. Among equals, that is the one in the section with the
- * focus, or else in the middle of the window. A slider that is in view and has the focus keeps the keys for its figure.
+ * Returns the figure in the section with the focus, if half of it or its focused slider is in view. Otherwise it is the
+ * figure of which the window shows the largest share, and among equals the one in the middle of the window.
  */
 function findFigureInView(slider: Element | undefined): Element | undefined {
   if (slider !== undefined && measureVisiblePercent(slider) > 0) return slider.closest('.figure') ?? undefined;
 
   const figures = [...document.querySelectorAll('.figure')];
+  const focused = figures.find((figure) => figure.closest('section')?.contains(document.activeElement) === true);
+  if (focused !== undefined && measureVisiblePercent(focused) >= 50) return focused;
+
   const percentMax = Math.max(1, ...figures.map(measureVisiblePercent));
   const candidates = figures.filter((figure) => measureVisiblePercent(figure) === percentMax);
   return (
-    candidates.find((figure) => figure.closest('section')?.contains(document.activeElement) === true) ??
-    candidates.find((figure) => isSectionCentered(figure.closest('section')?.dataset['section'] ?? '')) ??
-    candidates[0]
+    candidates.find((figure) => isSectionCentered(figure.closest('section')?.dataset['section'] ?? '')) ?? candidates[0]
   );
 }
 
