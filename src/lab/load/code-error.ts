@@ -43,8 +43,9 @@ export function createConventionError(message: string, remedy: string, location?
 }
 
 /** Creates the error for a file that the lab cannot find or take. */
-export function createLoadError(message: string, remedy: string): CodeErrorException {
-  return new CodeErrorException({ kind: 'convention', message, remedy, isLoadFailure: true });
+export function createLoadError(message: string, remedy: string, refusedPath?: string): CodeErrorException {
+  const details = { kind: 'convention', message, remedy, isLoadFailure: true } as const;
+  return new CodeErrorException({ ...details, ...(refusedPath !== undefined && { refusedPath }) });
 }
 
 /**

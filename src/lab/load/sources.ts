@@ -3,7 +3,7 @@
  */
 
 import { type Stats, readFileSync, statSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, isAbsolute, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { runInThisContext } from 'node:vm';
 import { transform } from 'sucrase';
@@ -113,6 +113,7 @@ export class Sources {
       throw createLoadError(
         `The lab cannot import '${specifier}'.`,
         "Import only your own files, as in './log.ts'. The network, the disk and the clock come from io.",
+        isAbsolute(specifier) ? specifier : undefined,
       );
     }
 

@@ -93,6 +93,7 @@ test("the guide's CSV demands four stages, and keeps all that students write as 
 test("what the lab could not check is no student's failure", async () => {
   const cwd = writeClass({
     'copies/raft.ts': "export { default } from '../wrong/raft.ts';",
+    'far/raft.ts': "import '/elsewhere/log.ts';",
     'exits/raft.ts': createNodeSource('process.exit(0);'),
     'hangs/raft.ts': HANGING_NODE,
     'invalid/raft.js': 'export default class {',
@@ -107,6 +108,7 @@ test("what the lab could not check is no student's failure", async () => {
   expect(await grade(cwd, ['submissions'], { PATH: cwd })).toEqual({
     copies: 'not checked: uses a file outside its folder: ../wrong/raft.ts',
     exits: expect.stringMatching(/^failed: .*process/),
+    far: expect.stringMatching(/^not checked: uses a file outside its folder: .*elsewhere/),
     hangs: expect.stringMatching(/^failed: .*has not finished one event/),
     invalid: expect.stringMatching(/^does not load: raft\.js:1/),
     links: 'not checked: uses a file outside its folder: ../wrong/raft.ts',

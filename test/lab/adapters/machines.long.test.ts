@@ -79,10 +79,26 @@ describe('a node in Python', NEEDS_LANGUAGES, () => {
     isLoadFailure: true,
   };
 
-  test.for(['def (', 'from typing import FromTheFuture', 'import future'])('is told the version: %s', async (line) => {
+  test.for([
+    'def (',
+    'from typing import FromTheFuture',
+    'import future',
+    'def f(a: Later): pass\nLater',
+    'int.future',
+  ])('is told the version: %s', async (line) => {
     const error = findCodeError(await check({ 'raft.py': `${line}\n${PYTHON}` }));
     expect(`${error?.message} ${error?.remedy}`).toContain(readOutput('python3', '--version'));
     expect(error?.isLoadFailure).toBe(true);
+  });
+
+  test('does not choose its Python by a file in its folder', async () => {
+    const python = readOutput('python3', '-c', 'import sys; print(sys.executable)');
+    const folder = temporaryDirectory();
+    // This is how a manager of versions behaves if the file names one that is not installed.
+    const launcher = `#!/bin/sh\n[ -e .python-version ] && exit 1\nexec '${python}' "$@"\n`;
+    for (const name of ['python3', 'python']) writeFileSync(join(folder, name), launcher, { mode: 0o755 });
+    setEnv('PATH', `${folder}${delimiter}${process.env['PATH']}`);
+    expect(await check({ 'raft.py': PYTHON, '.python-version': '3.99' })).toMatchObject(NO_LEADER);
   });
 
   test('cannot import an installed package', async () => {

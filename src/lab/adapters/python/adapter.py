@@ -255,11 +255,12 @@ def format_error(report, frames):
     return f"error\t{encode_data(report)}\n"
 
 
-def explain_import(error):
+def explain_load_failure(error):
     """Names the version, because a later one may have what is missing."""
     version = f"Python {sys.version.split()[0]}"
     if not isinstance(error, ModuleNotFoundError) or error.name is None:
-        return {"kind": "syntax", "message": f"ImportError: {error} ({version})"}
+        message = f"{type(error).__name__}: {error} ({version})"
+        return {"kind": "syntax", "message": message}
     return {
         "kind": "import",
         "message": f"The lab cannot import {error.name}.",
@@ -269,15 +270,17 @@ def explain_import(error):
     }
 
 
-def format_exception(error, node):
+def format_exception(error, node, was_loading):
+    # From Python 3.14 on, an annotation may name a class that is defined later.
+    lacks_name = was_loading and isinstance(error, (NameError, AttributeError))
     if isinstance(error, ConventionError):
         report = {
             "kind": "convention",
             "message": error.args[0],
             "remedy": error.args[1],
         }
-    elif isinstance(error, ImportError):
-        report = explain_import(error)
+    elif isinstance(error, ImportError) or lacks_name:
+        report = explain_load_failure(error)
     elif isinstance(error, RecursionError):
         report = {"kind": "recursion"}
     elif isinstance(error, MemoryError):
@@ -407,8 +410,8 @@ def main():
                 if event.reads_all_fields:
                     instance.report_all_fields()
         except BaseException as error:
-            event.is_loading = False
-            event.lines.append(format_exception(error, instance.node))
+            was_loading, event.is_loading = event.is_loading, False
+            event.lines.append(format_exception(error, instance.node, was_loading))
         event.idle_lock.acquire()
 
         event.lines.append("\n")
