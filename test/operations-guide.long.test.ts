@@ -198,6 +198,13 @@ test('two machines get new disks, one right after the other', requireLinux('bash
 
 const NEEDS_MOUNT = requireKernel(['bash', 'mount', 'umount'], probeMount);
 
+async function haveWritesStopped(): Promise<boolean> {
+  if ((await run('set', 'x', '1', '--timeout', '2s')).code !== 0) return true;
+  // A snapshot may have made room on the small disk again.
+  await run('set', 'filler', 'v'.repeat(100_000), '--timeout', '2s');
+  return false;
+}
+
 test('a machine gets a new disk while another one is at its quota', NEEDS_MOUNT, async () => {
   const smallDisk = getMachineDirectory(3);
   mkdirSync(smallDisk);
@@ -217,7 +224,7 @@ test('a machine gets a new disk while another one is at its quota', NEEDS_MOUNT,
   await at(machines, 1).stop('SIGKILL');
   rmSync(getMachineDirectory(2), { recursive: true });
   // The recipe begins when writes have stopped, by which time the leader has noticed that the node is gone.
-  await expect.poll(async () => (await run('set', 'x', '1', '--timeout', '2s')).code).not.toBe(0);
+  await expect.poll(haveWritesStopped, { timeout: 90_000 }).toBe(true);
   await renewDisk(2);
 
   await expect.poll(() => run('set', 'x', '2')).toMatchObject({ code: 0 });
