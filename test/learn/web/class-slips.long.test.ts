@@ -32,6 +32,11 @@ async function showSlide(tab: Page, slide: string): Promise<void> {
   await tab.getByText('0 of 0 have answered').waitFor();
 }
 
+/** Asks the page for its address, because `tab.url()` may lag behind a key, which would turn one slide too far. */
+async function turnTo(tab: Page, slide: string): Promise<void> {
+  while (!(await tab.evaluate(() => location.hash)).endsWith(slide)) await tab.keyboard.press('PageDown');
+}
+
 /** The port stays the same, so that the browser keeps its storage. */
 async function restartServer(): Promise<void> {
   await server.close();
@@ -61,7 +66,7 @@ async function rehearse(tab: Page): Promise<void> {
   await tab.getByText('0 joined').waitFor();
   await tab.getByRole('combobox').selectOption('part-2');
   await tab.getByRole('combobox').selectOption(REHEARSED_SECTION);
-  while (!tab.url().endsWith('answer-1')) await tab.keyboard.press('PageDown');
+  await turnTo(tab, 'answer-1');
   await tab.getByText('✓ Correct').waitFor();
   await restartServer();
 }
@@ -134,7 +139,7 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     await expectVoting(REHEARSED_SECTION);
     expect(await tab.getByRole('figure').getAttribute('data-kind')).toBe('question');
 
-    while (!tab.url().endsWith('answer-1')) await tab.keyboard.press('PageDown');
+    await turnTo(tab, 'answer-1');
     await expect.poll(readSummary).toHaveProperty('withheldLessons', expect.not.arrayContaining([REHEARSED_SECTION]));
   });
 
@@ -190,8 +195,9 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     await tab.getByText('0 joined').waitFor();
     for (const option of ['part-2', name]) await tab.getByRole('combobox').selectOption(option);
     const closing = tab.waitForResponse(/&close=/);
-    while (!tab.url().endsWith('step-1')) await tab.keyboard.press('PageDown');
+    await turnTo(tab, 'step-1');
     await closing;
+    expect(await readSummary()).toHaveProperty('withheldLessons', expect.arrayContaining([name]));
 
     const leader = await act(tab, url);
     await waitForPoll(leader);
