@@ -12,10 +12,11 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, createLoadError } from './code-error.ts';
+import { listImportedNames, mayExportLate, requireExports } from './imports.ts';
 import type { LoopCounter } from './loops.ts';
 import { mayHaveModuleState } from './module-state.ts';
 import { SourceLines } from './source-lines.ts';
-import { IMPORT_VARIABLE, replaceImportMeta, tokenize } from './syntax.ts';
+import { IMPORT_VARIABLE, replaceImportMeta, splitExportedVariables, tokenize } from './syntax.ts';
 
 const FILE_BYTES_MAX = 1 << 20;
 
@@ -42,6 +43,9 @@ export class Sources {
   readonly #onFile: (path: string) => void;
   readonly #sourceTextByPath: Map<string, string>;
   readonly #compiledModules = new Map<string, ModuleFunction>();
+  readonly #importedNamesByPath = new Map<string, ReadonlyMap<string, readonly string[]>>();
+  /** The files of code that have all their exports once they have been evaluated. */
+  readonly #pathsWithFixedExports = new Set<string>();
   readonly #resolvedPaths: Map<string, string>;
   #hasModuleState = false;
   #exports: unknown;
@@ -77,21 +81,29 @@ export class Sources {
    */
   evaluate(): unknown {
     if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
-    const modules = new Map<string, { exports: unknown }>();
+    const modules = new Map<string, { exports: unknown; loaded: boolean }>();
     const globalObject: object = Object.create(this.#sharedGlobalObject);
     Object.assign(globalObject, { globalThis: globalObject, global: globalObject });
-    const load = (path: string): unknown => {
+    const load = (path: string): { exports: unknown; loaded: boolean } => {
       let module = modules.get(path);
       if (module === undefined) {
         const runModule = this.#compiledModules.get(path) ?? this.#compile(path);
-        module = { exports: {} };
+        module = { exports: {}, loaded: false };
         modules.set(path, module);
-        const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
+        const require = (specifier: string): unknown => {
+          const importedPath = this.#resolve(specifier, path);
+          const { exports, loaded } = load(importedPath);
+          const names = this.#importedNamesByPath.get(path)?.get(specifier) ?? [];
+          // In a cycle of imports, a file has yet to add its exports.
+          if (loaded && this.#pathsWithFixedExports.has(importedPath)) requireExports(exports, names, specifier);
+          return exports;
+        };
         runModule(module, module.exports, require, globalObject, globalObject, ...this.#globalValues);
+        module.loaded = true;
       }
-      return module.exports;
+      return module;
     };
-    this.#exports = load(this.#entryPath);
+    this.#exports = load(this.#entryPath).exports;
     return this.#exports;
   }
 
@@ -159,6 +171,8 @@ export class Sources {
       const code = convertToCommonJs(
         this.#loopCounter.instrument(replaceImportMeta(text, tokens), tokens, locateOffset),
       );
+      this.#importedNamesByPath.set(path, listImportedNames(text, code));
+      if (!mayExportLate(text)) this.#pathsWithFixedExports.add(path);
 
       // The inner function creates a new scope, so that the student can declare variables that shadow these parameters.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
@@ -218,7 +232,10 @@ function accessFile<T>(call: () => T): T {
 }
 
 function convertToCommonJs(text: string): string {
-  const { code } = transform(text, { transforms: ['typescript', 'imports'], disableESTransforms: true });
+  const { code } = transform(splitExportedVariables(text), {
+    transforms: ['typescript', 'imports'],
+    disableESTransforms: true,
+  });
   // Sucrase's helper for `export { default } from` overlooks that the default export of a JSON file is its whole value.
   return code.replace(
     '() => obj[importedName]',

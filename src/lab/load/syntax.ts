@@ -116,6 +116,34 @@ export function replaceImportMeta(text: string, tokens: readonly Token[]): strin
   return result + text.slice(result.length);
 }
 
+/** Gives each variable of `export const a = 1, b = 2` its own declaration, because Sucrase exports only the first. */
+export function splitExportedVariables(text: string): string {
+  if (!/\bexport\s+(?:const|let|var)\b/.test(text)) return text;
+  const { tokens } = parse(text, false, true, false);
+  const words = tokens.map(({ start, end }) => text.slice(start, end));
+  const types = tokens.map(({ type }) => formatTokenType(type));
+  const findVariableEnd = (start: number): number => {
+    let [end, depth] = [start, 0];
+    do {
+      if (['{', '[', '${'].includes(types[end] ?? '')) depth += 1;
+      if (['}', ']'].includes(types[end] ?? '')) depth -= 1;
+      end += 1;
+    } while (end < tokens.length && (depth > 0 || at(tokens, end).isType));
+    return tokens[end]?.rhsEndIndex ?? end;
+  };
+
+  let [result, copiedLength] = ['', 0];
+  for (const [i, { isType }] of tokens.entries()) {
+    const keyword = words[i + 1] ?? '';
+    if (isType || types[i] !== 'export' || !['const', 'let', 'var'].includes(keyword)) continue;
+    for (let end = findVariableEnd(i + 2); types[end] === ','; end = findVariableEnd(end + 1)) {
+      result += `${text.slice(copiedLength, at(tokens, end).start)}; export ${keyword} `;
+      copiedLength = at(tokens, end).end;
+    }
+  }
+  return result + text.slice(copiedLength);
+}
+
 /** Joins some tokens with spaces, and writes all quotes as single ones. */
 function joinTexts(tokens: readonly Token[], start: number, count: number): string {
   const texts = tokens.slice(start, start + count).map(({ text }) => text);

@@ -94,6 +94,52 @@ describe('loading', () => {
     expect(readState({ 'raft.ts': raft, 'a.json': json, 'b.ts': reexport }).currentTerm).toBe(7);
   });
 
+  test.each([
+    ["import { term } from './a.ts';", 'export const other = 7;', "export 'term'"],
+    ["import { term } from './a.ts';", 'const term = 7;', "export 'term'"],
+    ['import { térm$ as term } from "./a.ts";', 'export const term = 7;', "export 'térm$'"],
+    ["import { term } from './a.ts';", 'export type term = 7;', "export 'term'"],
+    ["import { term } from './a.ts'; class A extends term {}", 'export {};', "export 'term'"],
+    ["import term from './a.ts';", 'export const term = 7;', 'have a default export'],
+    ["import term from './a.ts';", 'const term = 7;', 'have a default export'],
+  ])('%s does not load if that file says: %s', (top, text, lack) => {
+    const error = readError({ 'raft.ts': createNodeSource('this.currentTerm = term;', { top }), 'a.ts': text }, START);
+    expect(error).toMatchObject({ message: `'./a.ts' does not ${lack}.`, isLoadFailure: true });
+    expect(error.location).toMatchObject({ file: 'raft.ts', line: 1 });
+  });
+
+  test.each([
+    ["import { T, term, unused } from './a.ts'; let t: T; enum E { T }", 'export type T = 1; export const term = 7;'],
+    ["import { T, term } from './a.ts'; export { T };", 'export type T = 1; export const term = 7;'],
+    ["import { term, later } from './a.ts'; later;", 'export const term = 7; export let later;'],
+    ["import { term } from './a.ts';", 'const a = { term: 7 }; export const { term } = a;'],
+    [
+      "import { A, E, f } from './a.ts'; const term = A && f() + E.One;",
+      'export abstract class A {} export const enum E { One = 1 } export function f(): 6; export function f() { return 6; }',
+    ],
+    ["import * as a from './a.ts'; const term = a.term ?? 7;", 'export {};'],
+    ["var _a = require('./a.ts'); const term = _a.term ?? 7;", 'export {};'],
+    ["import term from './a.ts';", 'module.exports = 7;'],
+    [
+      "import { get } from './a.ts'; export const n = 7; const term = get();",
+      "import { n } from './raft.ts'; export const get = () => n;",
+    ],
+  ])('%s lacks no export if that file says: %s', (top, text) => {
+    const raft = createNodeSource('this.currentTerm = term;', { top });
+    expect(readState({ 'raft.ts': raft, 'a.ts': text }).currentTerm).toBe(7);
+  });
+
+  test.each([
+    'export const six = 6, term = six + 1;',
+    'export const a: Map<1, 2> = new Map<1, 2>([]), f = (b, c) => b + c,\n  term: number = f(3, 4)\nf(1, 2), f(3, 4)',
+    'export const { a = 3, b } = { b: 3 }, [c, d = `${a}`] = [1], term = a + b + c;',
+    'export let a: number, b, term = 1; a = 2, b = 4; term += a + b;',
+    'export var a, term; term = 7; export const enum E { A, B }',
+  ])('each variable of a declaration is exported: %j', (text) => {
+    const raft = createNodeSource('this.currentTerm = term;', { top: "import { term } from './a.ts';" });
+    expect(readState({ 'raft.ts': raft, 'a.ts': text }).currentTerm).toBe(7);
+  });
+
   test('the text of a template is not taken for an import', () => {
     expect(readState(createNodeSource("console.log(`as '${this.role}'`);")).role).toBe('follower');
   });
