@@ -2,44 +2,48 @@
 
 import { isObject } from '../../lib/validate.ts';
 import { createLoadError } from './code-error.ts';
-
-/** Sucrase stores each imported module in a variable, and its default export in a second one. */
-const REQUIRE_PATTERN = /\bvar (_\w+) = require\(['"]([^'"\n]*)['"]\);(?: var (_\w+) = _interopRequireDefault)?/g;
-/** A name that is only exported again may be a type. */
-const USE_PATTERN = /(?<![\w$.])(?=_)(?<!\bexports\. ?[\w$]+ = )(_\w+)\.([\p{ID_Continue}$]+)/gu;
+import { listTokenTexts } from './syntax.ts';
 
 /**
  * Returns the names that a file uses as values, by the specifier of their import. An imported type needs no export.
  *
- * @param code what Sucrase has made of `text`
+ * @param code what Sucrase has made of `text`. It has a variable for each import, and another for its default export
  */
-export function listImportedNames(text: string, code: string): ReadonlyMap<string, readonly string[]> {
-  const namesByVariable = new Map<string | undefined, Set<string>>();
-  for (const [, variable, name = ''] of code.matchAll(USE_PATTERN)) {
-    namesByVariable.set(variable, (namesByVariable.get(variable) ?? new Set<string>()).add(name));
-  }
-
-  const ownVariables = new Set(text.match(/\b_\w+(?= = require\()/g));
-  const namesBySpecifier = new Map<string, readonly string[]>();
-  for (const [, variable = '', specifier = '', defaultVariable] of code.matchAll(REQUIRE_PATTERN)) {
-    if (ownVariables.has(variable)) continue;
-    const names = [variable, defaultVariable].flatMap((each) => [...(namesByVariable.get(each) ?? [])]);
-    namesBySpecifier.set(specifier, names);
+export function listImportedNames(text: string, code: string): ReadonlyMap<string, ReadonlySet<string>> {
+  const namesBySpecifier = new Map<string, Set<string>>();
+  if (!code.includes('require(')) return namesBySpecifier;
+  const ownWords = new Set(listTokenTexts(text));
+  const words = listTokenTexts(code);
+  const namesByVariable = new Map<string, Set<string>>();
+  for (const [i, word] of words.entries()) {
+    if (!word.startsWith('_') || ownWords.has(word)) continue;
+    const [operator, name = '', , argument = ''] = words.slice(i + 1, i + 5);
+    if (operator === '=' && name === 'require') {
+      const names = new Set<string>();
+      namesBySpecifier.set(argument.slice(1, -1), names);
+      namesByVariable.set(word, names);
+    }
+    if (operator === '=' && name === '_interopRequireDefault') {
+      namesByVariable.set(word, namesByVariable.get(argument) ?? new Set());
+    }
+    // A name that is only exported again may be a type.
+    const isExported = words[i - 4] === 'exports' && words[i - 1] === '=';
+    if (operator === '.' && !isExported) namesByVariable.get(word)?.add(name);
   }
   return namesBySpecifier;
 }
 
-/** Whether a file may add exports after its evaluation. Sucrase adds an exported variable only with its first value. */
-export function mayExportLate(text: string): boolean {
-  return /\bexport\s+(?:let|var)\b/.test(text);
+/**
+ * Whether a file is sure to have all its exports once it has been evaluated. It may lack a variable without a value,
+ * or what `export *` takes from a cycle of imports. A file in CommonJS can add exports at any time.
+ */
+export function hasFixedExports(text: string): boolean {
+  return !/\bexport\s*(?:[*=/]|(?:let|var|declare)\b)|\b(?:exports|module)\s*[.[=,)]/.test(text);
 }
 
-/** @throws {CodeErrorException} if the exports of a file that has been evaluated lack one of the names */
-export function requireExports(exports: unknown, names: readonly string[], specifier: string): void {
-  if (!isObject(exports)) return;
-  // In CommonJS, the default export is the whole value, unless the file exports nothing.
-  const isOwnDefault = exports['__esModule'] !== true && Object.keys(exports).length > 0;
-  const name = names.find((each) => !(each in exports) && !(each === 'default' && isOwnDefault));
+/** @throws {CodeErrorException} if the exports lack one of the names */
+export function requireExports(exports: unknown, names: Iterable<string>, specifier: string): void {
+  const name = [...names].find((each) => isObject(exports) && !(each in exports));
   if (name === undefined) return;
 
   const lack = name === 'default' ? 'have a default export' : `export '${name}'`;

@@ -12,7 +12,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, createLoadError } from './code-error.ts';
-import { listImportedNames, mayExportLate, requireExports } from './imports.ts';
+import { hasFixedExports, listImportedNames, requireExports } from './imports.ts';
 import type { LoopCounter } from './loops.ts';
 import { mayHaveModuleState } from './module-state.ts';
 import { SourceLines } from './source-lines.ts';
@@ -43,7 +43,7 @@ export class Sources {
   readonly #onFile: (path: string) => void;
   readonly #sourceTextByPath: Map<string, string>;
   readonly #compiledModules = new Map<string, ModuleFunction>();
-  readonly #importedNamesByPath = new Map<string, ReadonlyMap<string, readonly string[]>>();
+  readonly #importedNamesByPath = new Map<string, ReadonlyMap<string, ReadonlySet<string>>>();
   /** The files of code that have all their exports once they have been evaluated. */
   readonly #pathsWithFixedExports = new Set<string>();
   readonly #resolvedPaths: Map<string, string>;
@@ -172,7 +172,7 @@ export class Sources {
         this.#loopCounter.instrument(replaceImportMeta(text, tokens), tokens, locateOffset),
       );
       this.#importedNamesByPath.set(path, listImportedNames(text, code));
-      if (!mayExportLate(text)) this.#pathsWithFixedExports.add(path);
+      if (hasFixedExports(text)) this.#pathsWithFixedExports.add(path);
 
       // The inner function creates a new scope, so that the student can declare variables that shadow these parameters.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];

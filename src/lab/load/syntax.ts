@@ -116,6 +116,11 @@ export function replaceImportMeta(text: string, tokens: readonly Token[]): strin
   return result + text.slice(result.length);
 }
 
+/** Returns the text of each token in valid code, including its types. */
+export function listTokenTexts(text: string): readonly string[] {
+  return parse(text, false, true, false).tokens.map(({ start, end }) => text.slice(start, end));
+}
+
 /** Gives each variable of `export const a = 1, b = 2` its own declaration, because Sucrase exports only the first. */
 export function splitExportedVariables(text: string): string {
   if (!/\bexport\s+(?:const|let|var)\b/.test(text)) return text;

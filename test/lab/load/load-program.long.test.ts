@@ -100,6 +100,7 @@ describe('loading', () => {
     ['import { térm$ as term } from "./a.ts";', 'export const term = 7;', "export 'térm$'"],
     ["import { term } from './a.ts';", 'export type term = 7;', "export 'term'"],
     ["import { term } from './a.ts'; class A extends term {}", 'export {};', "export 'term'"],
+    ["import { all } from './a.ts'; const [term] = [...all];", 'export {};', "export 'all'"],
     ["import term from './a.ts';", 'export const term = 7;', 'have a default export'],
     ["import term from './a.ts';", 'const term = 7;', 'have a default export'],
   ])('%s does not load if that file says: %s', (top, text, lack) => {
@@ -120,6 +121,15 @@ describe('loading', () => {
     ["import * as a from './a.ts'; const term = a.term ?? 7;", 'export {};'],
     ["var _a = require('./a.ts'); const term = _a.term ?? 7;", 'export {};'],
     ["import term from './a.ts';", 'module.exports = 7;'],
+    ["import a from './a.ts'; const term = a.size + 7;", 'module.exports = new Map();'],
+    ["import a from './a.ts'; const term = a.size + 7;", 'export = new Map();'],
+    ["var _a: any = require('./a.ts'); const term = _a.term ?? 7;", 'export {};'],
+    ["import { term } from './a'; '_a.json'; // _a.push()", 'export const term = 7;'],
+    ["import { Größe, term } from './a.ts'; export { Größe };", 'export type Größe = 1; export const term = 7;'],
+    [
+      "import { f } from './a.ts'; export const g = () => f, term = 7; export { g as f };",
+      "export * from './raft.ts';",
+    ],
     [
       "import { get } from './a.ts'; export const n = 7; const term = get();",
       "import { n } from './raft.ts'; export const get = () => n;",
