@@ -31,7 +31,7 @@ const ATTEMPTS_MAX = 3;
 
 const DESCRIPTION = joinParagraphs([
   'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
-  'Every byte is read, and all checksums are verified. Damage is reported with its file and offset. --no-verify is a quick look, which skips the contents of snapshots and tables. If it sees no damage, "valid" in the JSON is null. So it is if a running node keeps replacing the files that are being read.',
+  'Every byte is read, and all checksums are verified. Damage is reported with its file and offset. --no-verify is a quick look, which skips the contents of snapshots and tables. If no damage is seen but not every byte was read, "valid" in the JSON is null. That also happens if a running node keeps replacing its files.',
   'With --keys, damaged parts of tables and snapshots are skipped, and a damaged log is read up to the damage. Each is named, and the exit code is 1. That also happens if a running node replaces a table meanwhile, so use `export` for the keys of a running store.',
   'Exit codes: 0 no damage found, 1 damaged or in another format, 2 not a data directory.',
 ]);
