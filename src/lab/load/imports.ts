@@ -38,10 +38,10 @@ export function listImportedNames(text: string, code: string): ReadonlyMap<strin
  * or what `export *` takes from a cycle of imports. A file in CommonJS can add exports at any time.
  */
 export function hasFixedExports(text: string): boolean {
-  return !/\bexport\s*(?:[*=/]|(?:let|var|declare)\b)|\b(?:exports|module)\s*[.[=,)]/.test(text);
+  return !/\bexport\s*(?:[*=/]|(?:let|var|declare)\b)|\bexports\s*[.[=,)]|\bmodule\[/.test(text);
 }
 
-/** @throws {CodeErrorException} if the exports lack one of the names */
+/** @throws {CodeErrorException} if the exports of the file `specifier` lack one of the names */
 export function requireExports(exports: unknown, names: Iterable<string>, specifier: string): void {
   const name = [...names].find((each) => isObject(exports) && !(each in exports));
   if (name === undefined) return;

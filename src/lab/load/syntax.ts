@@ -127,6 +127,8 @@ export function splitExportedVariables(text: string): string {
   const { tokens } = parse(text, false, true, false);
   const words = tokens.map(({ start, end }) => text.slice(start, end));
   const types = tokens.map(({ type }) => formatTokenType(type));
+
+  // A variable has a name or a pattern, and may have a type and a value. The token `=` knows where that value ends.
   const findVariableEnd = (start: number): number => {
     let [end, depth] = [start, 0];
     do {

@@ -97,6 +97,7 @@ describe('loading', () => {
   test.each([
     ["import { term } from './a.ts';", 'export const other = 7;', "export 'term'"],
     ["import { term } from './a.ts';", 'const term = 7;', "export 'term'"],
+    ["import { term } from './a.ts';", 'const term = 7; // It belongs to this module.', "export 'term'"],
     ['import { térm$ as term } from "./a.ts";', 'export const term = 7;', "export 'térm$'"],
     ["import { term } from './a.ts';", 'export type term = 7;', "export 'term'"],
     ["import { term } from './a.ts'; class A extends term {}", 'export {};', "export 'term'"],
