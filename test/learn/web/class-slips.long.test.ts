@@ -236,6 +236,22 @@ describe('in a class', NEEDS_CHROMIUM, () => {
     expect(await student.getByText('no votes').count()).toBe(0);
   });
 
+  test('a page that joins the class keeps an address of which the browser has yet to tell it', async () => {
+    const tab = await openPage('about:blank');
+    await tab.addInitScript(() =>
+      addEventListener('hashchange', (event) => event.isTrusted && event.stopImmediatePropagation()),
+    );
+    await tab.goto(server.urls[0]);
+    await tab.goto(formatTeacherLink());
+    await announce(server, `section=${SECTION}`);
+    await waitForPoll(tab);
+    await waitForPoll(tab);
+    expect(await tab.evaluate(() => location.href)).toBe(formatTeacherLink());
+
+    await tab.evaluate(() => dispatchEvent(new Event('hashchange')));
+    await tab.getByText(/\d joined/).waitFor();
+  });
+
   test('the teacher’s link outlasts a reload that comes before the server’s response', async () => {
     const teacher = await openPage(server.urls[0]);
     await teacher.route(/class\?/, (route) => route.abort());

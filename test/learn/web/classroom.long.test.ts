@@ -87,6 +87,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   /** Opens the teacher's link, in a new browser or in the given one, and goes to the question of the section. */
   async function askQuestion(window?: Page): Promise<Page> {
     const teacher = window ?? (await openPage(''));
+    // A new page follows a running class to its section, and that navigation must not overlap with this one.
+    if (window === undefined) await waitForPoll(teacher);
     await teacher.goto(`${server.urls[0]}#teacher=${server.teacherToken}`);
     await teacher.getByText(/\d joined/).waitFor();
     await teacher.getByRole('combobox').selectOption(SECTION.name);

@@ -5,7 +5,14 @@ import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
 import { findPart } from '../../lessons/parts.ts';
-import { getEntryKey, readEntryRecord, readTabText, storeTabText, updateEntryRecord } from './history-entry.ts';
+import {
+  getEntryKey,
+  hasLeftEntry,
+  readEntryRecord,
+  readTabText,
+  storeTabText,
+  updateEntryRecord,
+} from './history-entry.ts';
 import { getOrSetStoredValue } from './progress.ts';
 
 /** The class in which this page got to its place, if any. It is stored, because a reload keeps that place. */
@@ -49,7 +56,8 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
       (previous) => previous !== undefined && previous !== name && isSectionCentered(previous),
     );
     previousSection.current = name;
-    if (!isLeftOver && !isLeftBehind) return;
+    // An address that has just been opened, such as the teacher's link, must not be replaced before the page reads it.
+    if ((!isLeftOver && !isLeftBehind) || hasLeftEntry()) return;
 
     // Unlike scrolling, a new address also takes the keyboard and a screen reader to the section.
     location.replace(`#${name}`);
