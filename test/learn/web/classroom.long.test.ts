@@ -241,8 +241,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await findSection(student).getByText('Voting has ended').waitFor();
     await findChoice(student, 0).click({ force: true });
     await waitForPoll(student);
-    const summary = await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
-    expect(await summary.json()).not.toHaveProperty(['voteCountByLesson', SECTION.name], 1);
+    expect(await readSummary()).not.toHaveProperty(['voteCountByLesson', SECTION.name], 1);
 
     await projector.unrouteAll();
     await laptop.getByRole('combobox').selectOption('committing');
